@@ -9,7 +9,7 @@ pub use cut_off::{CutOff, cut_off};
 
 use crate::gossip::{ClusterView, NodeView};
 use lvs_model::{
-    Fitness, Holding, NodeName, Track, TrackHealth, TrackName, VipGroup, VipName,
+    Fitness, Holding, NodeName, Track, TrackHealth, TrackName, VipGroup, VipName, primary::RoleOf,
     state::ClusterState,
 };
 use std::{cmp::Reverse, collections::BTreeMap};
@@ -61,6 +61,13 @@ pub enum Unable<'a> {
     /// It lacks the role that a track selects, which is no fault.
     #[error("it is a standby, according to track {0}")]
     Standby(&'a TrackName),
+    #[error(
+        "it is a stale primary until it has answered as a standby, or `lvs-agent enable {0} --yes` \
+         overrides that"
+    )]
+    Stale(&'a NodeName),
+    #[error("it passes its track, but {0} has the role")]
+    RoleTaken(&'a str),
     /// It has a fault of its own, or is not ready.
     #[error("{0}")]
     Blocked(&'a str),
@@ -154,10 +161,6 @@ impl<'a> Directors<'a> {
         if peer.info.as_ref().is_some_and(|info| info.withdrawn) {
             return Some(Unable::Withdrawn);
         }
-        let standby = || {
-            let (name, _) = peer.tracks.iter().find(|(_, of)| of.makes_standby(&group.name))?;
-            Some(Unable::Standby(name))
-        };
         let blocker = || Some(Unable::reported(node, peer.hold_blockers.get(&group.name)?));
         // It degrades itself once the evidence has lasted.
         let is_cut_off = peer.degraded.contains_key(&group.name)
@@ -166,10 +169,34 @@ impl<'a> Directors<'a> {
         // An anycast group has no holder, so the director's route is its report.
         let has_reported = peer.holding.contains_key(&group.name) || peer.announces(&group.name);
         Unable::by_state(self.state, node, group)
-            .or_else(standby)
+            .or_else(|| self.without_role(node, peer, group))
             .or_else(blocker)
             .or(is_cut_off.then_some(Unable::CutOff))
             .or((!has_reported || peer.info.is_none()).then_some(Unable::Unreported))
+    }
+
+    fn without_role(
+        self,
+        node: &'a NodeName,
+        peer: &'a NodeView,
+        group: &VipGroup,
+    ) -> Option<Unable<'a>> {
+        let mut tracks = peer.tracks.iter();
+        if let Some((name, _)) = tracks.find(|(_, track)| track.makes_standby(&group.name)) {
+            return Some(Unable::Standby(name));
+        }
+        // A director without such a track has no record.
+        let record = peer.primaries.get(&RoleOf::Group(group.name.clone()))?;
+        if record.is_stale(node.as_str()) {
+            return Some(Unable::Stale(node));
+        }
+        record.primary().filter(|primary| *primary != node.as_str()).map(Unable::RoleTaken)
+    }
+
+    /// True if `node` is a replaced primary of the group, according to the newest record.
+    pub fn is_stale(self, node: &NodeName, group: &VipName) -> bool {
+        let newest = self.view.role_record(&RoleOf::Group(group.clone()));
+        newest.is_some_and(|record| record.is_stale(node.as_str()))
     }
 
     /// The directors that can hold the group now, whether or not they do, by name.
@@ -222,10 +249,12 @@ impl<'a> Directors<'a> {
         if track.selects_role {
             // A director that cannot be heard may have been promoted.
             let has_only_standbys = |group: &VipGroup| {
-                let mut others =
-                    self.state.directors().map(|node| &node.name).filter(|of| *of != me);
-                others.all(|of| !matches!(self.unable(of, group), None | Some(Unable::Unreachable)))
-                    && self.with_role(group).all(|node| node == me)
+                let names = self.state.directors().map(|node| &node.name);
+                let mut others = names.filter(|of| *of != me && !self.is_stale(of, &group.name));
+                others.all(|of| {
+                    !matches!(self.unable(of, group), None | Some(Unable::Unreachable))
+                        && self.with_role(group).all(|node| node != of)
+                })
             };
             return is_holder && groups().all(has_only_standbys);
         }

@@ -70,6 +70,7 @@ use crate::kernel::{IpvsUse, KernelState, ServiceKey};
 use lvs_base::clock::BootInstant;
 use lvs_model::{
     NodeName, Ownership, Role, Roles, Service, ServiceName, VipName,
+    primary::RoleRecords,
     shared::Shared,
     state::{ClusterState, Target},
     verdict::{DynamicWeights, LocalVerdicts, Observation},
@@ -105,6 +106,8 @@ pub struct ReconcileInputs {
     /// True while there is no leader and shortly afterwards, when entries from the log may be
     /// stale.
     pub is_leaderless: bool,
+    /// The history of each role that a check selects.
+    pub primaries: Arc<RoleRecords>,
     /// The VIP groups that this node holds, from the guard. Absent means unknown.
     pub ownership: Ownership,
     /// Groups being handed over. Their services stay in IPVS although this director is one of their
@@ -133,6 +136,13 @@ impl ReconcileInputs {
         self.loaded && !self.state.cluster_id.is_empty()
     }
 
+    /// The evidence of a node that does not forward.
+    fn shared_evidence(&self) -> SharedEvidence<'_> {
+        SharedEvidence::new(&self.state, &self.vips_ready, &self.weights)
+            .with_local_verdicts(&self.local_verdicts)
+            .with_primaries(&self.primaries)
+    }
+
     /// A cluster with VIPs but no services needs no IPVS, so its directors can run on any kernel.
     fn ipvs_use(&self) -> IpvsUse {
         let needed = self.roles.has(Role::Director) && !self.state.rules.services.is_empty();
@@ -158,6 +168,7 @@ impl ReconcileInputs {
             own: Arc::default(),
             local_verdicts: Arc::default(),
             is_leaderless: false,
+            primaries: Arc::default(),
             ownership: Ownership::new(),
             in_transit: BTreeSet::new(),
             former_holders: BTreeSet::new(),
@@ -237,7 +248,7 @@ pub struct ReconcileReport {
     pub vips_ready: VipsReady,
     /// On NAT servers: the feature for the return path that the kernel lacks.
     pub return_limit: Option<ReturnLimit>,
-    /// The kernel refuses the table for local clients.
+    /// This machine's own calls to a VIP cannot be redirected.
     pub local_clients: Option<LocalClientsRefused>,
     /// IPVS services that the cluster does not claim.
     pub foreign: Vec<ServiceKey>,
@@ -260,9 +271,9 @@ impl ReconcileReport {
         self.applied_revision >= revision || self.error.is_some()
     }
 
-    fn set_kernel_limits(&mut self, kernel: &KernelState) {
+    fn set_kernel_limits(&mut self, wanted: &Desired, kernel: &KernelState) {
         self.return_limit = readiness::return_limit(kernel);
-        self.local_clients = LocalClientsRefused::detect(kernel);
+        self.local_clients = LocalClientsRefused::detect(wanted, kernel);
     }
 }
 pub use desired::service_keys;

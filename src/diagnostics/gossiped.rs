@@ -4,6 +4,7 @@ use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::reconcile::PoolEvidence;
 use lvs_model::{
     NodeName, RealServer, Service, Weight,
+    primary::{RoleOf, RoleRecord},
     state::{ClusterState, Target},
     verdict::{DynamicWeight, ObserverReports, is_busy, weight_by_checks, weight_by_own_agent},
 };
@@ -42,6 +43,10 @@ impl<'a> Gossiped<'a> {
 }
 
 impl PoolEvidence for Gossiped<'_> {
+    fn role_record(&self, role: &RoleOf) -> Option<&RoleRecord> {
+        self.view.role_record(role)
+    }
+
     fn state(&self) -> &ClusterState {
         self.state
     }

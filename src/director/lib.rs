@@ -4,6 +4,7 @@
 //!   `lost_networks` and `repeated_moves`.
 //! - `groups`, `interfaces`, `omitted`, `head_start` and `new_addresses` derive the VIP groups for
 //!   the guard.
+//! - `primaries` records which server has the role that a check or track selects.
 //! - `relocation` plans automatic moves.
 //! - `withdrawal` has what a withdrawn node reports.
 //! - `renames` keeps the tables of agent.toml attached to a renamed group.
@@ -18,6 +19,7 @@ mod new_addresses;
 mod omitted;
 mod path_grace;
 mod policy;
+mod primaries;
 mod readiness;
 mod relocation;
 mod renames;
@@ -35,6 +37,7 @@ pub use interfaces::{interface_problems, sync_interface, virtual_mac_parents};
 pub use new_addresses::NewAddresses;
 pub use omitted::allow_for_omitted;
 pub use policy::{Policy, PolicyDecisions, PolicyInputs};
+pub use primaries::{Primaries, RoleInputs};
 pub use readiness::not_ready_reason;
 pub use relocation::{
     Move, PendingMoves, degraded_master_moves, placements, remembers_move, wanted_moves,

@@ -25,6 +25,7 @@ use lvs_model::{
     DegradedGroups, Fault, Fitness, Holding, NodeName, Ownership, Penalties, Penalty, ServiceName,
     TimingProfile, VipName, VipProbeReport,
     config::AgentConfig,
+    primary::{RoleOf, RoleRecords},
     state::{ClusterState, Target},
     verdict::{DynamicWeights, Leaderless, Observation, ObserverReports},
 };
@@ -49,6 +50,7 @@ pub struct PolicyInputs<'a> {
     pub report: &'a ReconcileReport,
     pub ownership: &'a Ownership,
     pub tracks: &'a TrackStates,
+    pub primaries: &'a RoleRecords,
     pub units: &'a UnitStates,
     /// The sync restarts up to which other directors' connections have been copied.
     pub resynced: &'a SyncRestarts,
@@ -267,6 +269,9 @@ fn penalties(
             groups.get(vip).into_iter(),
         ));
     }
+    for vip in groups.keys().filter(|vip| is_not_primary(inputs, vip)) {
+        penalties.push((vip.clone(), Penalty::NotPrimary));
+    }
     penalties.extend(inputs.units.penalties(&inputs.state.rules));
     let unsynced = unsynced_groups(inputs, is_first_sync_round);
     penalties.extend(unsynced.into_iter().map(|vip| (vip, Penalty::Unsynced)));
@@ -274,6 +279,14 @@ fn penalties(
         penalties.extend(groups.keys().map(|vip| (vip.clone(), penalty.clone())));
     }
     penalties
+}
+
+/// True if a track selects the group's holder, and this director has not taken that role.
+fn is_not_primary(inputs: &PolicyInputs<'_>, vip: &VipName) -> bool {
+    let AgentConfig { node, tracks, .. } = inputs.config;
+    let record = || inputs.primaries.get(&RoleOf::Group(vip.clone()));
+    tracks.iter().any(|track| track.selects_role && track.applies_to(vip))
+        && record().and_then(|record| record.primary()).is_some_and(|name| name != node.as_str())
 }
 
 /// The groups whose holder has connections that this director lacks. Without a holder there is

@@ -452,6 +452,7 @@ fn withdrawn_node_reports_all_vips_unavailable() {
         revision: 3,
         informed: true,
         tracks: Default::default(),
+        primaries: Default::default(),
     };
     let reported = withdrawn(node_state(&[Role::Director]), &state, &here);
     assert!(reported.info.withdrawn && !reported.informed);

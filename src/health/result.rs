@@ -34,6 +34,18 @@ pub struct ProbeResult {
 }
 
 impl ProbeResult {
+    /// A database that is full is busy, not down. It cannot tell its role, so call this for a check
+    /// with `selects_role` only if the last probe has passed.
+    pub(crate) fn pass_if_full(&mut self) {
+        if self.is_full() {
+            self.outcome = ProbeOutcome::Passed;
+        }
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        *self.reason.cause() == Cause::Full
+    }
+
     /// Labels a timeout after `short_timeout`, which would seem to contradict the configuration.
     pub(crate) fn label_if_shortened(&mut self, short_timeout: Duration) {
         if let [Cause::Timeout { after_ms, .. }] = self.reason.causes()[..]

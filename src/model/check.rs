@@ -87,6 +87,11 @@ pub fn is_script_arg(arg: &str) -> bool {
 }
 
 impl CheckKind {
+    /// True if it only tests whether a port is open or a process runs.
+    pub const fn only_finds_program(&self) -> bool {
+        matches!(self, Self::Tcp | Self::Process(_))
+    }
+
     /// A script whose arguments are all inline.
     pub const fn script(script: ScriptName, args: Vec<String>, dynamic_weight: bool) -> Self {
         Self::Script { script, args, dynamic_weight, arg_files: BTreeMap::new() }
@@ -282,6 +287,11 @@ pub struct Check {
 }
 
 impl Check {
+    /// True if it selects a role, but cannot tell a standby from a server that is stopped.
+    pub const fn takes_stop_for_standby(&self) -> bool {
+        self.selects_role && self.kind.only_finds_program()
+    }
+
     /// A check with default timing and thresholds.
     pub fn new(kind: CheckKind) -> Self {
         let interval = Duration::from_secs(1);

@@ -47,6 +47,9 @@ pub enum Penalty {
     /// A track selects a role that this director lacks. That is no fault.
     #[error("it is a standby, according to track {0}")]
     Standby(TrackName),
+    /// It passes such a track, but is stale, or another director has the role.
+    #[error("it is not the primary")]
+    NotPrimary,
     /// A setting keeps the interface from announcing some of the group's addresses.
     #[error("{obstacle} on {interface}")]
     Interface { interface: String, obstacle: String },
@@ -91,7 +94,9 @@ impl Penalty {
             | Self::NoBgpSession(_)
             | Self::UnitFailed(_)
             | Self::Outdated => Fitness::LAST_RESORT,
-            Self::Standby(_) | Self::Restricted(_) | Self::Removed => Fitness::NONE,
+            Self::Standby(_) | Self::NotPrimary | Self::Restricted(_) | Self::Removed => {
+                Fitness::NONE
+            }
         }
     }
 }
@@ -126,7 +131,9 @@ impl Degraded {
 
     /// Whether nothing is wrong, except that the director lacks a role.
     pub fn is_only_standby(&self) -> bool {
-        self.penalties.iter().all(|penalty| matches!(penalty, Penalty::Standby(_)))
+        self.penalties
+            .iter()
+            .all(|penalty| matches!(penalty, Penalty::Standby(_) | Penalty::NotPrimary))
     }
 
     /// Whether nothing is wrong, except that the director is still copying open connections.

@@ -70,6 +70,12 @@ impl fmt::Display for ConnectionSync {
 }
 
 impl IpvsSettings {
+    /// The highest value of this timeout on any director, if it is configured.
+    pub fn longest_timeout_s(&self, name: &str) -> Option<u32> {
+        let all = self.nodes.values().chain([&self.all]);
+        all.filter_map(|values| values.get(name)?.parse().ok()).max()
+    }
+
     /// The effective values on a director.
     pub fn for_node(&self, node: Option<&NodeName>) -> IpvsValues {
         let own = node.and_then(|node| self.nodes.get(node)).into_iter().flatten();

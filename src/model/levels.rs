@@ -94,6 +94,7 @@ const ADDITIONS: &[Addition] = &[
     added(6, &["ProcessCheck"], "NameWithUser", "[service.check] user of a process"),
     added(6, &["RealServer"], "backup", "[[service.server]] backup"),
     added(7, &["VipGroup"], "failover_wait", "[[vip]] failover_wait"),
+    added(7, &["VerdictReason"], "never_up", "a server that has never been up"),
 ];
 
 /// A field or variant that older builds do not know.

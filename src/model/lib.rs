@@ -5,6 +5,7 @@
 //! - [`bgp`] has the settings and states of groups that are announced by BGP.
 //! - [`check`] defines the health check types.
 //! - [`config`] parses agent.toml and the cluster file, and writes the latter.
+//! - [`primary`] remembers which server has a role, and which are stale.
 //! - [`state`] is the state that Raft replicates, and the commands that change it.
 //! - [`verdict`] turns the observers' probe results into health verdicts.
 //! - [`codec`], [`packed`] and [`levels`] encode values for the wire and the disk, at the cluster's
@@ -46,6 +47,7 @@ pub mod packed;
 mod pool;
 mod preference;
 mod prefix;
+pub mod primary;
 mod resource;
 mod scheduler;
 mod server;

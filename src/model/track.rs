@@ -98,9 +98,12 @@ pub struct TrackReport {
     pub weight: Option<i64>,
     /// The amount that it adds to a VRRP priority now.
     pub priority_change: i64,
-    /// While it fails, the node is a healthy standby.
+    /// While it fails with an answer, the node is a healthy standby.
     #[serde(default, skip_serializing_if = "is_default")]
     pub selects_role: bool,
+    /// It selects a role and fails, but not with the answer of a standby.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub no_answer: bool,
     /// The affected VIP groups; empty means all.
     #[serde(default, skip_serializing_if = "is_default")]
     pub vips: BTreeSet<VipName>,

@@ -17,7 +17,8 @@ mod up_bitmap;
 mod weights;
 
 pub use changes::{
-    LocalVerdicts, ballots, drop_stale_changes, local_verdicts, verdict_changes, with_start_times,
+    LocalVerdicts, ballots, drop_stale_changes, live_verdict, local_verdicts, verdict_changes,
+    with_start_times,
 };
 pub use compact::compact;
 pub use damping::Damping;

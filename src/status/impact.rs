@@ -10,6 +10,7 @@ use lvs_dataplane::{
 use lvs_diagnostics::Gossiped;
 use lvs_model::{
     MaintenanceChange, NodeName, RealServer, Role, Service, ServiceName, VipGroup, VipName, Weight,
+    primary::{RoleOf, RoleRecord},
     state::{ClusterState, Command, RuleSet, Target},
     verdict::DynamicWeight,
 };
@@ -135,6 +136,10 @@ struct SideEvidence<'a> {
 }
 
 impl PoolEvidence for SideEvidence<'_> {
+    fn role_record(&self, role: &RoleOf) -> Option<&RoleRecord> {
+        self.gossip.role_record(role)
+    }
+
     fn state(&self) -> &ClusterState {
         self.gossip.state()
     }

@@ -56,8 +56,10 @@ pub(super) fn list(input: &StatusInput<'_>, max_servers: usize) -> ServiceList {
         input.view.nodes.iter().map(|(name, node)| (name.clone(), node.in_place.clone()));
     let vips_ready = in_place.collect();
     let local_verdicts = local_verdicts(input, &votes);
+    let primaries = input.view.primaries();
     let evidence = SharedEvidence::new(state, &vips_ready, &votes.weights)
-        .with_local_verdicts(&local_verdicts);
+        .with_local_verdicts(&local_verdicts)
+        .with_primaries(&primaries);
     let ballots =
         |target: &Target| verdict::ballots(state, &votes.reports, &votes.observers, target);
     let servers = state.rules.services.values().map(|service| service.servers.len()).sum();

@@ -20,6 +20,7 @@ mod restarts;
 pub mod revise;
 mod safety;
 pub mod security;
+mod stale;
 mod switchover;
 mod switchover_io;
 mod timing;

@@ -14,6 +14,7 @@ mod guard_feed;
 pub mod node_state_task;
 pub mod observers_io;
 pub mod peers_task;
+pub mod primaries_io;
 pub mod projections;
 mod pulses;
 pub mod refusals_task;

@@ -86,11 +86,11 @@ hold 81 && sleep 1
 end ready-r1
 expect "no server has the role" wait_until 5 ratings "standby standby standby"
 sleep 1
-held_result 81 && expect_eq "connections to the former primary" "$(value alive "$LINE")" 0
 expect_eq "writers reach no standby" "$(new_clients 81)" failed
 ready r2
 expect "r2 has the role" wait_until 10 ratings "standby up standby"
-sleep 0.5
+sleep 1
+held_result 81 && expect_eq "connections to the former primary" "$(value alive "$LINE")" 0
 expect_eq "the server of new writers" "$(new_clients 81)" r2
 ready r1
 POLL=1 expect "a former primary that returns as one is reported" wait_until 25 problem r3 'r1 claims the role too'

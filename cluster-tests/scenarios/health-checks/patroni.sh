@@ -45,7 +45,7 @@ writers() {
     on c "$BIN/psql" -qAtc 'create temp table written (); show lab.host' "postgres://postgres@$VIP/postgres?connect_timeout=2" || echo failed
   done
 }
-apply_services < <(example databases Patroni toml)
+apply_services < <(example databases Patroni toml && example databases Replicas toml)
 expect "all writers reach the primary" wait_until 10 gives "$primary" writers
 expect "the replica raises no warning" wait_until 15 on d1 lvs-agent health
 expect "Patroni switches over" api "$primary" switchover -w '\n' -d "{\"leader\": \"$primary\", \"candidate\": \"$replica\"}"
@@ -53,3 +53,7 @@ expect "writers follow" wait_until 10 gives "$replica" writers
 expect "the old primary returns as a replica" wait_until 30 api "$primary" replica -o /dev/null
 expect "it gets no writers" gives "$replica" writers
 expect "it raises no warning" wait_until 15 on d1 lvs-agent health
+readers() { for _ in 1 2 3 4; do on "$1" "$BIN/psql" -qAtc 'show lab.host' "postgres://postgres@$VIP:5433/postgres?connect_timeout=2" || echo failed; done; }
+for host in c r1; do expect "readers on $host reach both" wait_until 10 gives "r1 r2" readers $host; done
+kill -QUIT "$(head -n 1 "$DATA/$primary/postmaster.pid")" && echo damaged >"$DATA/$primary/global/pg_control"
+expect "a replica that cannot start is down" wait_until 15 problem d1 'db/db. is down.*Patroni reports'

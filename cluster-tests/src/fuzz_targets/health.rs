@@ -111,8 +111,10 @@ fn run_dialogue(protocol: AppProtocol, bytes: &[u8]) -> Outcome {
     loop {
         match reaction {
             Action::Receive | Action::Send(_) => {}
-            Action::Pass(_) => return Outcome::Accepted,
-            Action::Refused(_) => return rejected("the server refused"),
+            Action::Pass(_) | Action::PassWithoutLogin => return Outcome::Accepted,
+            Action::Refused(_) | Action::NoRow(_) | Action::Error(..) | Action::Full => {
+                return rejected("the server refused");
+            }
             Action::Failed(why) | Action::Unable(why) => return rejected(why),
             Action::StartTls(_) | Action::RetryWithoutTls => {
                 return rejected("TLS was not requested");

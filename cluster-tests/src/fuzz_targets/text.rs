@@ -228,6 +228,7 @@ fn read_node_state(bytes: &[u8]) -> Outcome {
         vip_probes,
         announcements,
         tracks,
+        primaries,
         conditions,
         revision,
         informed,
@@ -252,6 +253,7 @@ fn read_node_state(bytes: &[u8]) -> Outcome {
         vip_probes,
         announcements,
         tracks,
+        primaries,
         conditions,
         revision,
         informed,
@@ -366,6 +368,7 @@ fn node_state_entries() -> Vec<u8> {
         revision: 7,
         informed: true,
         tracks: Default::default(),
+        primaries: Default::default(),
     };
     let (entries, _) = keys::entries(&node_state_entries);
     entries.iter().map(|(key, value)| format!("{key}={value}\n")).collect::<String>().into_bytes()

@@ -66,6 +66,9 @@ pub struct MaintenanceRequest {
     /// The reason, which `status` shows: 100 characters at most.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+    /// Lets `"enable"` readmit a stale primary. The response is 428 otherwise.
+    #[serde(default, skip_serializing_if = "lvs_model::is_default")]
+    pub stale: bool,
 }
 
 impl MaintenanceRequest {

@@ -88,6 +88,7 @@ impl ServersArgs {
             service: self.service.clone().filter(|_| !self.node.is_empty()),
             change,
             reason: None,
+            stale: false,
         })
     }
 

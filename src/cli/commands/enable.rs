@@ -1,7 +1,7 @@
 //! `lvs-agent enable`: returns real servers to service, and waits until clients reach them.
 
 use super::servers::{change, pause_after, report_each};
-use crate::{CommandFailure, Exit, args::EnableArgs, progress};
+use crate::{CommandFailure, Exit, args::EnableArgs, progress, terminal};
 use lvs_api::{
     Client, ClientError, MaintenanceResponse, NodeTable, ServerOfService, Status,
     status::{ObservationStatus, Rotation, ServerStatus, ServiceStatus, VerdictStatus, VipStatus},
@@ -31,6 +31,10 @@ pub(super) async fn run(client: &Client, args: &EnableArgs) -> Result<Exit, Comm
             "is enabled: it gets new connections once it is healthy"
         }
     })?;
+    // Only a stale director is enabled without a server.
+    if response.servers.is_empty() && !args.of.json {
+        terminal::print(&format!("{} is no longer stale\n", args.of.label()))?;
+    }
     if args.wait {
         wait(client, &response, args.timeout.unwrap_or(TIMEOUT)).await?;
         if !args.of.json {

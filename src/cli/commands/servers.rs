@@ -6,7 +6,10 @@ use crate::{
     args::{DisableArgs, DrainArgs, ServersArgs, WeightArgs},
     progress, render, terminal,
 };
-use lvs_api::{Client, MaintainedServer, MaintenanceList, MaintenanceResponse, ServerOfService};
+use lvs_api::{
+    Client, ClientError, MaintainedServer, MaintenanceList, MaintenanceRequest,
+    MaintenanceResponse, ServerOfService, UNCONFIRMED,
+};
 use lvs_model::{DurationText, MaintenanceChange, Weight};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -128,7 +131,18 @@ pub(super) async fn change(
         args.request(change).map_err(|reason| CommandFailure::new(Exit::Invalid, reason))?;
     request.reason = reason;
     let request = &request;
-    let change = |client: Client| async move { client.maintain(request).await };
+    let may_agree = args.guard.yes || (!args.guard.strict && traffic_guard::may_ask(false));
+    let change = |client: Client| async move {
+        match client.maintain(request).await {
+            // The agent refuses this too for as long as the question is open.
+            Err(ClientError::Refused { code: UNCONFIRMED, .. })
+                if may_agree && change == MaintenanceChange::Enable =>
+            {
+                client.maintain(&MaintenanceRequest { stale: true, ..request.clone() }).await
+            }
+            response => response,
+        }
+    };
     let response = traffic_guard::send(client, args.guard, change).await??;
     terminal::warn(&render::warning_lines(&response.warnings));
     Ok(response)

@@ -307,6 +307,7 @@ async fn perform(client: &Client, action: TopAction) -> Result<String, CommandFa
         service: None,
         change,
         reason: None,
+        stale: false,
     };
     let response = client.maintain(&request).await?;
     let result = if change == MaintenanceChange::Enable && !response.drained_by_node.is_empty() {

@@ -14,6 +14,7 @@
 //! | `claim/VIP` | `UNIX_MS` at which a script or hook of the director last ran for `MASTER` |
 //! | `bgp/VIP` | JSON of the director's [`Announcement`] |
 //! | `track/NAME` | JSON of the `TrackReport` |
+//! | `role/KIND/NAME` | JSON of the director's `RoleRecord` for a service or group |
 //! | `net` | JSON of [`NodeNetwork`] |
 //! | `vs` | `NAME…`: the IPVS sysctls that exist on a director |
 //! | `used/VIP:PORT` | `ADDRESS…` of a few recent clients of a program on the director |
@@ -120,6 +121,9 @@ pub fn entries(node_state: &NodeState) -> (BTreeMap<String, String>, Vec<String>
     all.extend(node_state.tracks.iter().map(|(name, track)| {
         (format!("track/{name}"), serde_json::to_string(track).expect("a track is serialisable"))
     }));
+    all.extend(node_state.primaries.iter().map(|(role, record)| {
+        (format!("role/{role}"), serde_json::to_string(record).expect("a record is serialisable"))
+    }));
     all.extend(neighbours::entries(&node_state.neighbours));
     all.extend(vip_probes::entries(&node_state.vip_probes));
     all.extend(conditions::entries(&node_state.conditions));
@@ -197,6 +201,10 @@ fn read_entry(view: &mut NodeView, key: &str, value: &str) -> Option<()> {
         }
         ["track", name] => {
             view.tracks.insert(name.parse().ok()?, serde_json::from_str(value).ok()?);
+        }
+        ["role", _, _] => {
+            let role = key.strip_prefix("role/")?.parse().ok()?;
+            view.primaries.insert(role, serde_json::from_str(value).ok()?);
         }
         ["net"] => {
             view.network = Some(

@@ -140,6 +140,7 @@ fn restrict(name: &NodeName, node: &mut NodeView) {
         moved_off,
         claims,
         announcements,
+        primaries,
         informed,
         neighbours,
         vip_probes,
@@ -162,6 +163,7 @@ fn restrict(name: &NodeName, node: &mut NodeView) {
     } = node;
     (*holding, *hold_blockers, *degraded, *moved_off, *claims, *announcements, *informed) =
         Default::default();
+    primaries.clear();
     (neighbours.stale, vip_probes.evidence, vip_probes.suspicions, vip_probes.serving) =
         Default::default();
     conditions.retain(|condition| is_code(&condition.code));

@@ -6,6 +6,7 @@ use lvs_model::{
     Condition, DegradedGroups, HoldBlockers, Holding, NeighbourReport, NodeName, NodeNetwork,
     TrackName, TrackReport, VipName, VipProbeReport,
     bgp::{Announcement, Route},
+    primary::{RoleOf, RoleRecord, RoleRecords, merge_records},
     shared::Shared,
     state::Target,
     verdict::{Observation, ObserverReport, ObserverReports, TargetIndex, UpBitmap},
@@ -48,6 +49,8 @@ pub struct NodeState {
     pub announcements: BTreeMap<VipName, Announcement>,
     /// The tracks in its agent.toml.
     pub tracks: BTreeMap<TrackName, TrackReport>,
+    /// On directors: the history of each role that a check or track selects.
+    pub primaries: RoleRecords,
     /// Problems detected on its own machine.
     pub conditions: Vec<Condition>,
     /// The configuration revision applied to its kernel.
@@ -86,6 +89,7 @@ pub struct NodeView {
     pub vip_probes: VipProbeReport,
     pub announcements: BTreeMap<VipName, Announcement>,
     pub tracks: BTreeMap<TrackName, TrackReport>,
+    pub primaries: RoleRecords,
     pub conditions: Vec<Condition>,
     pub revision: u64,
     pub informed: bool,
@@ -116,6 +120,18 @@ impl ClusterView {
             (name, ObserverReport { live: view.live, observations: &view.observations, up_bitmap })
         });
         reports.collect()
+    }
+
+    /// The newest record of a role that any director has reported.
+    pub fn role_record(&self, role: &RoleOf) -> Option<&RoleRecord> {
+        self.nodes.values().filter_map(|node| node.primaries.get(role)).max()
+    }
+
+    /// The newest record of every role.
+    pub fn primaries(&self) -> RoleRecords {
+        let mut newest = RoleRecords::new();
+        self.nodes.values().for_each(|node| merge_records(&mut newest, &node.primaries));
+        newest
     }
 
     /// True if the node last reported that it holds the VIP group.

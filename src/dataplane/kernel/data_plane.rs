@@ -250,6 +250,14 @@ pub trait DataPlane: Send + 'static {
         async {}
     }
 
+    /// Ends the TCP connections that this machine has accepted at these VIPs and ports.
+    fn end_local_connections(
+        &mut self,
+        _services: BTreeSet<SocketAddr>,
+    ) -> impl Future<Output = ()> + Send {
+        async {}
+    }
+
     /// Describes harm to clients that executed steps have left behind, and that
     /// [`DataPlane::observe`] cannot see.
     fn hidden_fault(&self) -> Option<String>;

@@ -174,9 +174,13 @@ pub(crate) async fn abort_sorry_sockets(former: Vec<FormerSorry>) {
         .filter(|sorry| is_here(&sorry.address) && !sorry.pool.iter().any(is_here))
         .map(|sorry| sorry.service)
         .collect();
-    if services.is_empty() {
-        return;
+    if !services.is_empty() {
+        abort_served_sockets(services).await;
     }
+}
+
+/// Aborts the connections that this machine has accepted at these VIPs and ports.
+pub(crate) async fn abort_served_sockets(services: BTreeSet<SocketAddr>) {
     let abort = move || {
         let addresses: Vec<IpAddr> = services.iter().map(SocketAddr::ip).collect();
         let is_unserved = |ends: &Ends| services.contains(&ends.local);

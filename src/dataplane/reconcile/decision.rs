@@ -23,7 +23,7 @@ pub enum Class {
     Unknown,
     /// It has no agent, or one that cannot configure the VIP.
     WithoutVip,
-    /// It lacks the role that its check selects, or another server had that role first.
+    /// It lacks the role that its check selects, or is stale, or another server has that role.
     Standby,
     /// Only this director's own probe fails.
     Unreachable,
@@ -76,8 +76,10 @@ pub enum OutReason {
     PathFault(String),
     /// The service is below its quorum and the sorry server has taken over. Holds the details.
     QuorumLost(String),
-    /// It passes a check that selects a role, but this other server had the role first.
+    /// It passes a check that selects a role, but this other server has the role.
     RoleTaken(ServerName),
+    /// It passes such a check, but has been replaced as the primary.
+    Stale(Target),
     /// This node is a real server of the service itself, and does not hold the VIP.
     NotHolder,
     /// An administrator has disabled it.
@@ -110,7 +112,12 @@ impl fmt::Display for OutReason {
                 write!(f, "path fault, unreachable from this director: {why}")
             }
             OutReason::QuorumLost(how) => write!(f, "the service is below its quorum: {how}"),
-            OutReason::RoleTaken(first) => write!(f, "it passes, but {first} had the role first"),
+            OutReason::RoleTaken(first) => write!(f, "it passes, but {first} has the role"),
+            OutReason::Stale(target) => write!(
+                f,
+                "stale primary: it stays out until it has answered as a standby, or `lvs-agent \
+                 enable {target} --yes` overrides that"
+            ),
             OutReason::NotHolder => f.pad(
                 "this director is also a real server of the service and does not hold the \
                  VIP",

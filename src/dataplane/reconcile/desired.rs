@@ -13,8 +13,9 @@ use crate::kernel::{
     ServiceOptions,
     nftables::{state::TableId, table::Table, tables::accept},
     sysctls::settings::{
-        ANYCAST, ARP_SILENCE, IPVS_SYSCTLS, RESCHEDULING, Setting, configured, connection_sync,
-        expire_templates, forwarding::nat_forwarding, promote_secondaries, virtual_mac_parent,
+        ANYCAST, ARP_SILENCE, Calls, IPVS_SYSCTLS, RESCHEDULING, Setting, configured,
+        connection_sync, expire_templates, forwarding::nat_forwarding, promote_secondaries,
+        virtual_mac_parent,
     },
 };
 use lvs_base::clock::BootInstant;
@@ -25,7 +26,7 @@ use lvs_model::{
 use std::{
     cell::Cell,
     collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     ops::Deref,
     sync::Arc,
 };
@@ -35,6 +36,7 @@ mod decide;
 mod drain;
 mod local_clients;
 mod one_way;
+mod own_server;
 mod real_server;
 mod response_ports;
 mod return_path;
@@ -89,6 +91,15 @@ pub struct Desired {
     pub lo_vips: BTreeSet<IpAddr>,
     /// VIPs that another program may put on `lo`, and that stay there.
     pub external_vips: BTreeSet<IpAddr>,
+    /// The VIPs and ports at which this machine's server competes for a role. The value is true if
+    /// another server has that role, so that this one's connections must end.
+    pub role_ports: BTreeMap<SocketAddr, bool>,
+    /// On a director that is a stale primary: the clients that would reach that server while IPVS
+    /// lacks the service. They may still have this machine's MAC address from before a boot.
+    pub stray_clients: BTreeSet<Calls>,
+    /// The VIPs and ports to which this machine's calls cannot reach the director, although its own
+    /// server is out of rotation.
+    pub stranded_calls: BTreeSet<SocketAddr>,
     /// Routes for this node's responses as a NAT server.
     pub reply_routes: BTreeSet<ReplyRoute>,
     /// The filters that mark responses for those routes.
@@ -125,6 +136,9 @@ fn desired<'a>(input: &DesiredInput<'_>, parts: impl Iterator<Item = &'a Service
     let claims = if has_part { Claims::from_rules(&input.state.rules) } else { Claims::default() };
     let mut desired = Desired { claims, ..Desired::default() };
     real_server::add_real_server(input, &mut desired);
+    if !desired.lo_vips.is_empty() {
+        own_server::add_role_ports(input, &mut desired);
+    }
     // On a real server, the agent itself may have put the address there.
     if !input.roles.has(Role::RealServer) {
         let external = input.state.rules.vips.values().filter(|group| group.is_external());
@@ -185,7 +199,7 @@ fn desired<'a>(input: &DesiredInput<'_>, parts: impl Iterator<Item = &'a Service
         groups.into_iter().filter(|(needed, _)| *needed).flat_map(|(_, group)| group).cloned(),
     );
     if is_director || !desired.lo_vips.is_empty() {
-        desired.add_tables(local_clients::tables(input, &desired));
+        local_clients::add(input, &mut desired);
     }
     if is_director {
         source_nat::add_settings(input, &configured, &mut desired);

@@ -161,6 +161,7 @@ pub fn director() -> ReconcileInputs {
         own: Arc::default(),
         local_verdicts: Arc::default(),
         is_leaderless: false,
+        primaries: Arc::default(),
         ownership: [].into(),
         in_transit: [].into(),
         former_holders: [].into(),

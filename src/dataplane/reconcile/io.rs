@@ -9,5 +9,5 @@ mod withdraw;
 
 pub use boot::{BootError, add_recorded_vips};
 pub use hand_back::hand_back;
-pub use owned::Owned;
+pub use owned::{BootRecord, Owned};
 pub use withdraw::{RestoreError, WithdrawError, restore_kernel, withdraw};

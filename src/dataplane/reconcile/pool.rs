@@ -2,7 +2,7 @@
 //! the guards of commands all read this result. No I/O.
 //!
 //! - `evidence` is what the judging node knows.
-//! - `candidate` classifies each server, once.
+//! - `candidate` classifies each server, once. `primary` and `recall` keep some of them out.
 //! - `rotation` chooses among the classes, for each address family.
 //! - `explain` turns the choice into a [`Decision`] with its reason.
 //!
@@ -11,6 +11,8 @@
 mod candidate;
 mod evidence;
 mod explain;
+mod primary;
+mod recall;
 mod rotation;
 
 pub use evidence::{PoolEvidence, Reprieve, SharedEvidence, VipsReady};

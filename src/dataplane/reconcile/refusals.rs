@@ -1,8 +1,6 @@
 //! Decides at which ports a real server withholds "connection refused". No I/O.
 
-use super::{
-    Class, ClientGroup, Decision, OutReason, Presence, ReconcileInputs, SharedEvidence, judge,
-};
+use super::{Class, ClientGroup, Decision, OutReason, Presence, ReconcileInputs, judge};
 use crate::kernel::{Family, nftables::tables::refusals::Refusals};
 use lvs_model::{
     ForwardMethod, Listener, Protocol, RealServer, Role, Service, state::ClusterState,
@@ -16,8 +14,7 @@ pub fn withheld_refusals(inputs: &ReconcileInputs) -> Refusals {
         return refusals;
     }
     let state = &inputs.state;
-    let evidence = SharedEvidence::new(state, &inputs.vips_ready, &inputs.weights)
-        .with_local_verdicts(&inputs.local_verdicts);
+    let evidence = inputs.shared_evidence();
     for service in state.rules.services.values().filter(|service| service.servers.len() > 1) {
         let mut judgement = None;
         for (index, own) in service.servers.values().enumerate() {

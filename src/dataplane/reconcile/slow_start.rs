@@ -87,7 +87,8 @@ impl Phase {
                 OutReason::VipNotReady(_)
                 | OutReason::NoAgent
                 | OutReason::PathFault(_)
-                | OutReason::RoleTaken(_),
+                | OutReason::RoleTaken(_)
+                | OutReason::Stale(_),
             ) => previous.map(|_| Phase::Out),
             Presence::Out(OutReason::NoVerdict | OutReason::NoReport(_)) => previous,
             // Another director is forwarding and tracks recoveries.

@@ -13,6 +13,7 @@ use super::{
     Owned, ReconcileInputs, ReconcileReport,
     desired::{Desired, ServiceCache, switched_dests},
     hashed::hashed,
+    io::BootRecord,
     own_decisions::own_decisions,
     pass_log::PassLog,
     plan::{foreign_services, plan, service_changes},
@@ -35,7 +36,13 @@ use lvs_base::{
     tasks::{blocking, send_if_changed, with_cpu_time},
 };
 use lvs_model::{Role, state::ClusterState};
-use std::{collections::BTreeSet, mem::take, net::IpAddr, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    mem::take,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 use tokio::{sync::watch, task::yield_now, time::sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, trace};
@@ -193,6 +200,8 @@ struct Reconciler<P> {
     settled: Option<Desired>,
     /// The configuration under which the open connections began.
     programmed: Option<Arc<ClusterState>>,
+    /// The ports at which another server has taken the role of this machine's.
+    replaced: BTreeSet<SocketAddr>,
     refused: RefusedSteps,
     failing: FailingServices,
     /// Consecutive failed passes.
@@ -220,6 +229,7 @@ impl<P: DataPlane> Reconciler<P> {
             handled: None,
             settled: None,
             programmed: None,
+            replaced: BTreeSet::new(),
             refused: RefusedSteps::default(),
             failing: FailingServices::default(),
             failed_passes: 0,
@@ -364,6 +374,18 @@ impl<P: DataPlane> Reconciler<P> {
         if dests.is_empty() { Vec::new() } else { self.plane.end_connections(&dests).await }
     }
 
+    /// Ends the connections of this machine's server once another has taken its role. Those from
+    /// this machine, and all on a director, need no IPVS entry to reach it.
+    async fn end_replaced_primary(&mut self, wanted: &Desired) {
+        let replaced = wanted.role_ports.iter().filter(|(_, is_replaced)| **is_replaced);
+        let replaced: BTreeSet<SocketAddr> = replaced.map(|(port, _)| *port).collect();
+        let new = &replaced - &self.replaced;
+        self.replaced = replaced;
+        if !new.is_empty() {
+            self.plane.end_local_connections(new).await;
+        }
+    }
+
     /// Runs one pass. Returns the delay until the next one if nothing changes.
     async fn pass(
         &mut self,
@@ -401,6 +423,7 @@ impl<P: DataPlane> Reconciler<P> {
         let unchanged = steps.is_empty().then_some(observed);
         let mut failed = self.execute(&inputs.state, &steps).await;
         failed.extend(self.end_switched_connections(&inputs.state).await);
+        self.end_replaced_primary(&wanted).await;
         let has_failed = !failed.is_empty();
         failures.extend(failed);
         problems.extend(
@@ -429,7 +452,7 @@ impl<P: DataPlane> Reconciler<P> {
         for target in self.harmful_drains.find(plane, state, (&wanted, &after)).await {
             self.cache.end_drain(&target, now);
         }
-        if let Err(error) = self.owned.record_lo_vips(&wanted.lo_vips) {
+        if let Err(error) = self.owned.record_for_boot(BootRecord::from(&wanted)) {
             problems.push(with_sources(&error));
         }
         self.report.foreign = foreign_services(&wanted, &after, &owned);
@@ -437,7 +460,7 @@ impl<P: DataPlane> Reconciler<P> {
         let persistent = failures.iter().filter(|failure| self.failing.is_persistent(failure));
         self.report.unprogrammed = unprogrammed(&inputs.state, &wanted, persistent);
         self.report.vips_ready = vip_readiness(&wanted, &after, &failures);
-        self.report.set_kernel_limits(&after);
+        self.report.set_kernel_limits(&wanted, &after);
         self.report.has_server_state = wanted.decisions.any_known();
         self.report.own_decisions = own_decisions(inputs, &wanted.decisions);
         self.report.local_verdicts = inputs.local_verdicts.clone();

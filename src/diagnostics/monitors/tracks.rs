@@ -77,7 +77,7 @@ fn problems(tracks: &[Track], states: &TrackStates) -> impl Iterator<Item = Trac
         TrackState::Passes { caveat, .. } => {
             caveat.map(|caveat| TrackProblem::Passes(name.clone(), caveat))
         }
-        TrackState::Fails { cost: None, .. } if selects_role(name) => None,
+        TrackState::Fails { .. } if selects_role(name) && !status.no_answer => None,
         TrackState::Fails { why, .. } => Some(TrackProblem::Fails(name.clone(), why.clone())),
         TrackState::Refused { why } => Some(TrackProblem::Refused(name.clone(), why.clone())),
     })
@@ -99,6 +99,7 @@ pub fn reports(tracks: &[Track], states: &TrackStates) -> BTreeMap<TrackName, Tr
             weight: track.signed_weight(),
             priority_change: priority_delta_of([track].into_iter(), states),
             selects_role: track.selects_role,
+            no_answer: status.is_some_and(|status| status.no_answer),
             vips: track.vips.clone(),
             unsteady: matches!(found, Some(TrackState::Passes { is_unsteady: true, .. })),
             last_test: status.and_then(|status| status.last_test),

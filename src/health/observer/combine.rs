@@ -3,7 +3,7 @@
 use super::assign::{Assignment, TargetCheck};
 use crate::result::worst;
 use lvs_model::{
-    Weight,
+    CheckKind, Weight,
     state::{FailureKind, Target},
     verdict::{HealthState, Observation},
 };
@@ -60,7 +60,17 @@ fn combine(assignment: &Assignment, found: &[Option<&Observation>]) -> Option<Ob
     let is_unknown =
         |found: Option<&Observation>| found.is_none_or(|of| of.state == HealthState::Unable);
     let mut roles = found.iter().enumerate().filter(|(nth, _)| check(*nth).selects_role);
+    // A manager that answers for a database says "not the primary" also while that is down.
+    let asks_manager = |(nth, _): (usize, _)| {
+        check(nth).selects_role && matches!(check(nth).kind, CheckKind::Http(_))
+    };
+    let other_fails =
+        known().any(|(nth, found)| !check(nth).selects_role && found.state == HealthState::Down);
     let reason = match reason.notes().failure {
+        Some(FailureKind::Standby) if known().any(asks_manager) && other_fails => {
+            reason.classified(FailureKind::Stopped)
+        }
+        Some(FailureKind::Standby) if found.iter().any(Option::is_none) => return None,
         Some(kind) if roles.any(|(_, found)| is_unknown(*found)) => {
             reason.classified(kind.max(FailureKind::Hung))
         }

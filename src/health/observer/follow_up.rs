@@ -34,6 +34,8 @@ const RETURN_ATTEMPTS: u32 = 7;
 const BAD_GATEWAY: u16 = 502;
 /// The HTTP statuses of a broken application. A 503 may only mean that it is busy.
 const BROKEN: [u16; 3] = [500, BAD_GATEWAY, 504];
+/// The HTTP statuses of a check that lacks credentials.
+const UNAUTHORIZED: [u16; 2] = [401, 407];
 /// The HTTP statuses of a site that has lost its files. Many APIs never had a front page.
 const MISSING: [u16; 2] = [403, 404];
 
@@ -65,8 +67,7 @@ pub fn front_page(check: &Check) -> Option<CheckKind> {
 
 /// Whether a failed probe of a role is the answer "standby", rather than no answer.
 pub fn denies_role(reason: &Reason, check: &Check) -> bool {
-    let check = Check { selects_role: true, ..check.clone() };
-    CheckSymptom::classify(reason, &check).denies_role(&check)
+    CheckSymptom::classify(reason, check).denies_role(check)
 }
 
 fn least_patience(check: &Check) -> Duration {
@@ -107,10 +108,16 @@ impl CheckSymptom {
                 Self::Unreachable
             }
             _ if is_unconnected => Self::Unreachable,
-            // An error is no answer about the role. A primary that is merely full would otherwise
-            // count as a standby, and lose all its connections.
-            Some(Cause::Rejected(_)) if check.selects_role => Self::Dropped,
-            Some(Cause::Status { status, .. }) if check.selects_role && BROKEN.contains(status) => {
+            // An error is no answer about the role, and must not end a server's staleness.
+            Some(Cause::Rejected(_) | Cause::Full | Cause::Text(_))
+                if check.selects_role && is_connected =>
+            {
+                Self::Dropped
+            }
+            Some(Cause::Status { status, .. })
+                if check.selects_role
+                    && (BROKEN.contains(status) || UNAUTHORIZED.contains(status)) =>
+            {
                 Self::Dropped
             }
             _ => Self::WrongResponse,
@@ -342,6 +349,11 @@ impl FollowUp {
             CheckSymptom::Stalled | CheckSymptom::NoResponse => FailureKind::Hung,
             _ if is_role && symptom.denies_role(check) => FailureKind::Standby,
             CheckSymptom::VipRefused | CheckSymptom::Unreachable => FailureKind::Stopped,
+            // The database itself has refused the probe, as for an expired password, and may well
+            // serve clients.
+            CheckSymptom::Dropped if is_role && matches!(check.kind, CheckKind::Protocol(_)) => {
+                FailureKind::Hung
+            }
             // A file says what the operator wants.
             _ if is_role || matches!(check.kind, CheckKind::File { .. }) => FailureKind::Stopped,
             _ if self.reach == Some(Reach::Closed) => FailureKind::Stopped,

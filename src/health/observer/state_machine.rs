@@ -118,6 +118,10 @@ impl Observer {
         self.hysteresis == Hysteresis::Up
     }
 
+    pub fn is_down(&self) -> bool {
+        matches!(self.hysteresis, Hysteresis::Down(_))
+    }
+
     /// Returns true if a wrong response now probably means that the server's queue is full.
     pub const fn is_overloaded(&self) -> bool {
         self.load.explains_failure()

@@ -435,6 +435,12 @@ impl<P: Prober> HealthTask<P> {
             result.outcome = ProbeOutcome::Skipped;
         }
         let observer = &entry.observer;
+        if observer.is_up() {
+            result.pass_if_full();
+        } else if observer.is_down() && result.outcome == ProbeOutcome::Failed && result.is_full() {
+            // A full standby stays a standby.
+            result.outcome = ProbeOutcome::Skipped;
+        }
         result.label_if_shortened(short_timeout(observer.assignment().check.timeout));
         let late_failure = probed.late_failure(&result);
         let counted = late_failure.as_ref().unwrap_or(&result);

@@ -9,6 +9,7 @@ pub mod dns;
 mod file;
 mod grpc;
 pub(crate) mod http;
+mod late_greeting;
 pub mod ping;
 pub(crate) mod post;
 pub(crate) mod probe;

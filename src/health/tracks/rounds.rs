@@ -89,6 +89,7 @@ impl TrackRounds {
             Ordering::Greater => Trend::Rising,
         };
         let last_test = (!self.selects_role).then_some(TrackTest { round: self.round, trend });
-        self.status = Some(TrackStatus { state, last_test });
+        self.status =
+            Some(TrackStatus { state, last_test, no_answer: self.tracker.lacks_answer() });
     }
 }

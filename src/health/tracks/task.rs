@@ -90,7 +90,7 @@ async fn follow(
             }
             match (&status.state, before.map(|before| &before.state)) {
                 (state, Some(before)) if state == before => {}
-                (TrackState::Fails { why, cost: None, .. }, _) if track.selects_role => {
+                (TrackState::Fails { why, .. }, _) if track.selects_role && !status.no_answer => {
                     tracing::info!(track = %track.name, why, "track makes this node a standby")
                 }
                 (TrackState::Fails { why, .. }, _) => {

@@ -86,11 +86,13 @@ impl TrackState {
 pub struct TrackStatus {
     pub state: TrackState,
     pub last_test: Option<TrackTest>,
+    /// It selects a role and fails, but not with the answer of a standby.
+    pub no_answer: bool,
 }
 
 impl From<TrackState> for TrackStatus {
     fn from(state: TrackState) -> Self {
-        Self { state, last_test: None }
+        Self { state, last_test: None, no_answer: false }
     }
 }
 
@@ -250,6 +252,13 @@ impl Tracker {
             }
             Hysteresis::Down(_) | Hysteresis::Unable => self.failure(is_shared()),
         })
+    }
+
+    /// See [`TrackStatus::no_answer`].
+    pub fn lacks_answer(&self) -> bool {
+        self.track.selects_role
+            && self.may_be_shared
+            && matches!(self.hysteresis, Hysteresis::Down(_))
     }
 
     /// The rank of the state that the last poll would give without `fall` and `rise`.

@@ -86,6 +86,11 @@ impl AppProtocol {
         }
     }
 
+    /// True if the server speaks first.
+    pub const fn greets(self) -> bool {
+        matches!(self, Self::Smtp | Self::Pop3 | Self::Imap | Self::Nntp | Self::Ftp | Self::Mysql)
+    }
+
     pub const fn has_starttls(self) -> bool {
         match self {
             Self::Smtp

@@ -178,7 +178,8 @@ catalogue! {
         severities: [Critical],
         rating: "critical after 5 s",
         explanation: "several servers pass the check that selects a role, as with two primaries of \
-            a database. Only the first gets clients",
+            a database, or a [stale](databases.md#a-replaced-primary-stays-out) one does. Only the \
+            primary gets clients",
     }
     DeadServerInPool = "dead_server_in_pool" {
         topic: Services,
@@ -427,7 +428,7 @@ catalogue! {
         severities: [Critical],
         rating: "critical after 5 s",
         explanation: "several directors pass the track that selects the group's role, as with two \
-            primaries of a database",
+            primaries of a database, or a [stale](databases.md#a-replaced-primary-stays-out) one does",
     }
     StandbyUnable = "standby_unable" {
         topic: Groups,
@@ -769,10 +770,11 @@ catalogue! {
         topic: Nodes,
         effect: AtRisk,
         causes: [],
-        severities: [Info],
-        rating: "info, advice",
-        explanation: "a node's kernel rejects the nftables table that lets local programs use \
-            its VIPs",
+        severities: [Warning, Info],
+        rating: "warning; otherwise info, advice",
+        explanation: "a node cannot redirect its programs' calls to a VIP, usually because its \
+            kernel rejects the nftables table. It is a warning while the node's own server is out of \
+            rotation",
     }
     IpvsTableOverloaded = "ipvs_table_overloaded" {
         topic: Nodes,
@@ -992,7 +994,7 @@ catalogue! {
         effect: AtRisk,
         causes: [REJECTED, NO_DIRECTORS],
         severities: [Critical, Warning],
-        rating: "critical after 5 s; warning in a pair",
+        rating: "critical after 5 s; warning in a pair, or while most voters are reachable",
         explanation: "nothing can be changed, and directors judge servers alone; the message says \
             whether VIPs stay active. Either most voters are unreachable, or [no director can \
             lead](troubleshooting.md#no-leader)",

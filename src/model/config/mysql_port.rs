@@ -1,9 +1,9 @@
-//! Warns about checks that make MySQL block the checker.
+//! Warns about checks of MySQL that do not log in.
 
 use crate::{
     Check, CheckKind, RealServer, Service,
     check::{
-        protocol::MYSQL_PORT,
+        protocol::{AppProtocol, MYSQL_PORT},
         steps::{Step, Transport},
     },
     state::{MAX_EXAMINED, RuleSet, Warning},
@@ -18,16 +18,18 @@ pub fn bare_checks(rules: &RuleSet) -> impl Iterator<Item = Warning> {
             check.port.is_none() && service.listener.first_port() == Some(MYSQL_PORT)
         };
         let mut bare = service.checks_of(server).filter(|check| sends_nothing(&check.kind));
-        bare.any(|check| {
-            check_address(service, server, check).port() == MYSQL_PORT || serves_mysql(check)
-        })
+        let lacks_user = |check: &Check| matches!(&check.kind, CheckKind::Protocol(own) if own.protocol == AppProtocol::Mysql && own.user.is_none());
+        service.checks_of(server).any(lacks_user)
+            || bare.any(|check| {
+                check_address(service, server, check).port() == MYSQL_PORT || serves_mysql(check)
+            })
     };
     let affected = rules
         .services
         .values()
         .filter(move |service| service.servers.values().any(|server| is_affected(service, server)));
     affected
-        .map(|service| Warning::TcpCheckOfMysql { service: service.name.clone() })
+        .map(|service| Warning::MysqlCheckWithoutUser { service: service.name.clone() })
         .take(MAX_EXAMINED)
 }
 
@@ -55,7 +57,8 @@ mod tests {
             (3306, ", port = 3307", "type = 'tcp', steps = [{ expect = 'mysql' }]", true),
             (80, ", check = { port = 3306 }", "type = 'tcp'", true),
             (3306, "", "type = 'tcp', port = 9200", false),
-            (3306, "", "type = 'mysql'", false),
+            (3306, "", "type = 'mysql'", true),
+            (3306, "", "type = 'mysql', user = 'probe'", false),
             (80, "", "type = 'tcp'", false),
         ] {
             let text = format!(

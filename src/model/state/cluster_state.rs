@@ -141,6 +141,19 @@ impl ClusterState {
         self.verdicts.get(target)?.1.failure
     }
 
+    /// True unless the server is up, or has been at some time since it was added.
+    pub fn was_never_up(&self, target: &Target) -> bool {
+        self.verdicts.get(target).is_none_or(|(_, why)| why.never_up)
+    }
+
+    /// The Unix milliseconds since which the server is up, or `u64::MAX` if it is not.
+    pub fn up_since(&self, target: &Target) -> u64 {
+        match self.verdicts.get(target) {
+            Some((Verdict::Up, why)) => why.since_unix_ms,
+            Some((Verdict::Down, _)) | None => u64::MAX,
+        }
+    }
+
     /// True if the server is healthy, but lacks the role that its check selects.
     pub fn is_standby(&self, target: &Target) -> bool {
         self.failure_of(target) == Some(FailureKind::Standby)

@@ -29,7 +29,8 @@ pub enum FailureKind {
     /// It responds, but nothing suggests that it can serve: it has not passed since it started, or
     /// it drops connections, or it is a proxy without a backend.
     Unready,
-    /// Its machine responds, but the check gets no response even after a long wait.
+    /// Its machine responds, but the check gets no response even after a long wait. A database
+    /// that refuses the check of its role is in the same state.
     Hung,
     /// Its machine responds, but refuses clients, or the server was taken out on purpose.
     Stopped,
@@ -98,6 +99,9 @@ pub struct VerdictReason {
     /// Set for a server that is down, unless the checkers have not said.
     #[serde(default, skip_serializing_if = "is_default")]
     pub failure: Option<FailureKind>,
+    /// The server has been down ever since it was added.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub never_up: bool,
 }
 
 impl VerdictReason {

@@ -127,7 +127,7 @@ pub enum Warning {
     /// An address of a BGP group is in a director's network, where no one answers ARP for it.
     BgpVipIsOnLink { vip: VipName, address: IpAddr, node: NodeName, network: String },
     /// A check connects to MySQL's port without logging in.
-    TcpCheckOfMysql { service: ServiceName },
+    MysqlCheckWithoutUser { service: ServiceName },
     /// A check is aimed at a VIP.
     CheckOfVip { service: ServiceName, address: IpAddr },
     /// A server has an `upper_threshold`, against which IPVS also counts closed connections.
@@ -408,10 +408,10 @@ impl Warning {
                  clients get none; remove `one_packet`, or forward by \"dr\" or \"tun\", unless \
                  clients expect no response"
             ),
-            Warning::TcpCheckOfMysql { service } => write!(
+            Warning::MysqlCheckWithoutUser { service } => write!(
                 f,
-                "service {service}: MySQL blocks a host after max_connect_errors bare TCP checks; \
-                 use a check of type \"mysql\""
+                "service {service}: MySQL logs, delays or blocks a checker that does not log in; \
+                 use a check of type \"mysql\" with `user` and `password_file`"
             ),
             Warning::CheckOfVip { service, address } => write!(
                 f,

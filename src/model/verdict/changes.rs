@@ -8,8 +8,8 @@ use super::{
     summary::change_reason,
 };
 use crate::{
-    NodeName, RealServer, Service,
-    state::{ClusterState, Target, Verdict, VerdictChange, VerdictReason, Verdicts},
+    Level, NodeName, RealServer, Service,
+    state::{ClusterState, FailureKind, Target, Verdict, VerdictChange, VerdictReason, Verdicts},
 };
 use lvs_base::clock::unix_ms;
 use std::{
@@ -17,6 +17,9 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
+
+/// The level that has [`VerdictReason::never_up`].
+const NEVER_UP_LEVEL: Level = Level(7);
 
 /// Returns the verdicts on which a majority now differs from the committed state.
 ///
@@ -54,7 +57,8 @@ pub fn drop_stale_changes(
     changes
 }
 
-/// Sets the start time of each verdict. A change of reason alone keeps the old time.
+/// Sets the start time of each verdict, and whether its server was never up. A change of reason
+/// alone keeps the old time.
 pub fn with_start_times(
     mut changes: Vec<VerdictChange>,
     state: &ClusterState,
@@ -64,6 +68,9 @@ pub fn with_start_times(
         let current =
             state.verdicts.get(&change.target).filter(|(verdict, _)| *verdict == change.to);
         change.why.since_unix_ms = current.map_or(unix_ms(unix_now), |(_, why)| why.since_unix_ms);
+        change.why.never_up = change.to == Verdict::Down
+            && state.level >= NEVER_UP_LEVEL
+            && state.was_never_up(&change.target);
     }
     changes
 }
@@ -83,29 +90,73 @@ pub fn local_verdicts(
     reports: &ObserverReports<'_>,
     observers: &TargetObservers,
 ) -> LocalVerdicts {
-    let is_readable =
-        |observer: &NodeName| reports.get(observer).is_none_or(|report| report.is_readable());
-    let decide_by = |ballots: &[Ballot<'_>], counts: &dyn Fn(&Ballot<'_>) -> bool| {
-        let votes = |ballot: &Ballot<'_>| {
-            ballot.vote().is_some() && is_readable(&ballot.observer) && counts(ballot)
-        };
-        let counted = ballots.iter().filter(|ballot| ballot.is_self_report || votes(ballot));
-        decide(&counted.cloned().collect::<Vec<_>>())
-    };
-    let found = changes(state, reports, observers, |ballots| match decide_by(ballots, &|_| true) {
-        VoteOutcome::Undecided => decide_by(ballots, &|ballot| ballot.observer == *me),
-        decided @ VoteOutcome::Decided(_) => decided,
-    });
+    let found = changes(state, reports, observers, |ballots| decide_locally(me, reports, ballots));
     let if_different = |VerdictChange { target, to, why }| {
         let committed = state.verdicts.get(&target).filter(|(verdict, _)| *verdict == to);
         if committed.is_some_and(|(_, committed)| committed.failure == why.failure) {
             return None;
         }
         let text = format!("{why}; decided without a leader");
-        let since_unix_ms = committed.map_or(0, |(_, committed)| committed.since_unix_ms);
-        Some((target, (to, VerdictReason { text, since_unix_ms, ..why }.into())))
+        let since_unix_ms = match committed {
+            Some((_, committed)) => committed.since_unix_ms,
+            None => first_vote_for(to, &ballots(state, reports, observers, &target)),
+        };
+        let never_up = to == Verdict::Down && state.was_never_up(&target);
+        Some((target, (to, VerdictReason { text, since_unix_ms, never_up, ..why }.into())))
     };
     found.into_iter().filter_map(if_different).collect()
+}
+
+/// The verdict of the votes that `me` receives now, with the kind of a failure. It is counted like
+/// the [`local_verdicts`].
+pub fn live_verdict(
+    me: &NodeName,
+    state: &ClusterState,
+    reports: &ObserverReports<'_>,
+    observers: &TargetObservers,
+    target: &Target,
+) -> Option<(Verdict, Option<FailureKind>)> {
+    let (service, server) = state.rules.server(target)?;
+    let mut ballots = collect_ballots(state, reports, observers, target, service, server);
+    let own = unsolicited(state, reports, target, service, server);
+    if second_opinion::keeps_up(state, target, own.as_slice()) {
+        return Some((Verdict::Up, None));
+    }
+    let is_new = |own: &Ballot<'_>| ballots.iter().all(|other| other.observer != own.observer);
+    let against = own.filter(|own| own.vote() == Some(Verdict::Down) && is_new(own));
+    ballots.extend(against);
+    match decide_locally(me, reports, &ballots) {
+        VoteOutcome::Decided(Verdict::Up) => Some((Verdict::Up, None)),
+        VoteOutcome::Decided(down) => Some((down, failure_kind(service, server, &ballots))),
+        VoteOutcome::Undecided => None,
+    }
+}
+
+fn decide_locally(
+    me: &NodeName,
+    reports: &ObserverReports<'_>,
+    ballots: &[Ballot<'_>],
+) -> VoteOutcome {
+    let is_readable =
+        |observer: &NodeName| reports.get(observer).is_none_or(|report| report.is_readable());
+    let decide_by = |counts: &dyn Fn(&Ballot<'_>) -> bool| {
+        let votes = |ballot: &Ballot<'_>| {
+            ballot.vote().is_some() && is_readable(&ballot.observer) && counts(ballot)
+        };
+        let counted = ballots.iter().filter(|ballot| ballot.is_self_report || votes(ballot));
+        decide(&counted.cloned().collect::<Vec<_>>())
+    };
+    match decide_by(&|_| true) {
+        VoteOutcome::Undecided => decide_by(&|ballot| ballot.observer == *me),
+        decided @ VoteOutcome::Decided(_) => decided,
+    }
+}
+
+/// In Unix milliseconds; 0 if unknown.
+fn first_vote_for(verdict: Verdict, ballots: &[Ballot<'_>]) -> u64 {
+    let agreeing = ballots.iter().filter(|ballot| ballot.vote() == Some(verdict));
+    let times = agreeing.filter_map(|ballot| Some(ballot.observation.as_ref()?.since_unix_ms));
+    times.min().unwrap_or(0)
 }
 
 fn changes(
@@ -240,9 +291,14 @@ fn collect_ballots<'a>(
         }
     };
     let own = if service.needs_process(server) { state.node_of(server) } else { None };
-    names
-        .iter()
-        .map(|observer| ballot(observer, false))
-        .chain(own.map(|own| ballot(&own.name, true)))
-        .collect()
+    let mut ballots: Vec<Ballot<'a>> = names.iter().map(|name| ballot(name, false)).collect();
+    // In a pair, only the promoted standby itself is left to see its new role.
+    if service.selects_role(server)
+        && !ballots.iter().any(|ballot| ballot.reachable)
+        && let Some(own) = unsolicited(state, reports, target, service, server)
+    {
+        return vec![Ballot { is_self_report: false, ..own }];
+    }
+    ballots.extend(own.map(|own| ballot(&own.name, true)));
+    ballots
 }

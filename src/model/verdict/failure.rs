@@ -2,7 +2,7 @@
 
 use super::Ballot;
 use crate::{
-    Check, CheckKind, RealServer, Service,
+    Check, RealServer, Service,
     state::{FailureKind, Verdict},
 };
 
@@ -23,16 +23,13 @@ pub(super) fn failure_kind(
     if own.is_empty() {
         return by_checkers;
     }
-    // The agent reports a closed socket or a missing process. For these checks that is the role.
-    let is_role = |check: &Check| {
-        check.selects_role && matches!(check.kind, CheckKind::Tcp | CheckKind::Process(_))
-    };
     // It says `Unready` if only a health port has closed. The checkers then know more.
     let is_about_health_port = |ballot: &&Ballot<'_>| {
         let kind = ballot.observation.as_ref().and_then(|own| own.reason.notes().failure);
         kind == Some(FailureKind::Unready)
     };
-    if service.checks_of(server).any(is_role) {
+    // The agent reports a closed socket or a missing process. For these checks that is the role.
+    if service.checks_of(server).any(Check::takes_stop_for_standby) {
         by_checkers.max(Some(FailureKind::Standby))
     } else if own.iter().all(is_about_health_port) {
         by_checkers.or(Some(FailureKind::Unready))
@@ -52,6 +49,7 @@ fn median(sorted: &[FailureKind]) -> Option<FailureKind> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::CheckKind;
     use crate::{
         state::fixture::{self, name},
         verdict::{HealthState, Observation, Reason},

@@ -14,8 +14,10 @@ pub enum Cause {
     Passed(String),
     /// The server responded, but not as the check requires. The protocol supplies the detail.
     BadResponse(String),
-    /// The login or the TLS handshake failed, so the check's request was never made.
+    /// The server answered with an error, as to the login or the TLS handshake.
     Rejected(String),
+    /// A database has no connection left for the check.
+    Full,
     /// An HTTP response had another status than the check requires.
     Status { status: u16, expected: String },
     /// The check timed out.
@@ -284,6 +286,7 @@ impl fmt::Display for Reason {
                 inner.fmt(f)
             }
             Cause::Listens(on) => on.fmt(f),
+            Cause::Full => f.write_str("busy: too many connections"),
             Cause::Refused => f.write_str("connection refused"),
             Cause::Reset => f.write_str("connection reset"),
             Cause::PortUnreachable => f.write_str("port unreachable"),

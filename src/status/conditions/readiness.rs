@@ -46,7 +46,9 @@ pub(super) fn faults(input: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<Fault> 
                     | Unable::OwnServer
                     | Unable::CutOff
                     | Unable::InMaintenance(_)
-                    | Unable::Standby(_),
+                    | Unable::Standby(_)
+                    | Unable::Stale(_)
+                    | Unable::RoleTaken(_),
                 ) => {}
             }
         }

@@ -69,6 +69,7 @@ impl PoolFaults {
                 self.more_services += usize::from(fault.code == Code::ServiceDown);
             }
         }
+        self.services.extend(decisions.iter().find_map(stale_primary));
         let limit = if is_requested { self.servers.len() + NAMED } else { NAMED };
         for Decision { target, presence, .. } in decisions {
             let Some((Verdict::Down, reason)) = evidence.verdict(target) else { continue };
@@ -219,6 +220,20 @@ impl PoolTrouble {
             }
         }
     }
+}
+
+/// It is named beside any other fault of its service, since it may be the only server that runs.
+fn stale_primary(decision: &Decision) -> Option<Fault> {
+    let Presence::Out(OutReason::Stale(target)) = &decision.presence else { return None };
+    let message = format!(
+        "server {target} is a stale primary: it gets no clients, but accepts direct writes"
+    );
+    let fix = format!(
+        "stop it, or make it a standby; to use it although it lacks later writes, run `lvs-agent \
+         enable {target} --yes`"
+    );
+    let subject = Subject::Server(target.service.clone(), target.server.clone());
+    Some(Fault::critical(Code::ServiceRoleConflict, subject, message, fix).into_transient())
 }
 
 fn role_conflict(decision: &Decision) -> Option<PoolTrouble> {

@@ -80,6 +80,19 @@ fn several_holders(vip: &VipStatus) -> Fault {
 fn several_with_role(input: &StatusInput<'_>, group: &VipName) -> Option<Fault> {
     let configured = input.state.rules.vips.get(group)?;
     let nodes: Vec<NodeName> = input.directors().with_role(configured).cloned().collect();
+    let subject = Subject::Vip(group.clone());
+    if let Some(stale) = nodes.iter().find(|node| input.directors().is_stale(node, group)) {
+        let message = format!(
+            "{stale} is a stale primary: it does not get VIP {group}, but accepts direct writes"
+        );
+        let fix = format!(
+            "stop it, or make it a standby; to use it although it lacks later writes, run \
+             `lvs-agent enable {stale} --yes`"
+        );
+        return Some(
+            Fault::critical(Code::VipRoleConflict, subject, message, fix).into_transient(),
+        );
+    }
     if nodes.len() < 2 {
         return None;
     }
@@ -89,7 +102,7 @@ fn several_with_role(input: &StatusInput<'_>, group: &VipName) -> Option<Fault> 
         names(&nodes)
     );
     let fix = "demote all but one; if several may pass the track, remove its `selects_role`";
-    let fault = Fault::critical(Code::VipRoleConflict, Subject::Vip(group.clone()), message, fix);
+    let fault = Fault::critical(Code::VipRoleConflict, subject, message, fix);
     // The tracks of the old and the new primary change at different moments.
     Some(fault.into_transient())
 }

@@ -97,6 +97,7 @@ fn track_that_only_the_agent_finds_failing_is_predicted() {
     let mut report = |state, priority_change| {
         let own = status.nodes.iter_mut().find(|node| node.name == status.this).unwrap();
         let report = TrackReport {
+            no_answer: false,
             selects_role: false,
             vips: [].into(),
             state,

@@ -1,6 +1,6 @@
 //! Handles administrators' requests to drain, disable or reweight real servers.
 
-use super::{claims, live_tables::live_tables, safety, security};
+use super::{claims, live_tables::live_tables, safety, security, stale};
 use crate::lifecycle::member::Member;
 use lvs_api::{
     AdminError, MaintainedServer, MaintenanceList, MaintenanceRequest, MaintenanceResponse,
@@ -46,7 +46,23 @@ pub async fn change(
     let change = request.change;
     let at_unix_s = BootClock.unix_now().as_secs();
     let before = member.state();
-    let selectors = selectors(&before, &request)?;
+    let records = match change {
+        MaintenanceChange::Enable => member.primaries().borrow().clone(),
+        _ => Default::default(),
+    };
+    let mut stale = stale::directors(&before, &records, &request);
+    // A director with a track need not be a server.
+    let selectors = match selectors(&before, &request) {
+        Err(_) if !stale.is_empty() => Vec::new(),
+        selectors => selectors?,
+    };
+    let selected = Vec::from_iter(select(&before, &selectors));
+    stale.extend(stale::servers(&before, &records, &selected));
+    if guard.ask || !request.stale {
+        stale::refuse(&stale)?;
+    }
+    let is_halted = |target| before.maintenance.get(target).is_some_and(|set| set.halt.is_some());
+    let needs_quorum = stale.is_empty() || selected.iter().any(is_halted);
     let command = match &selectors[..] {
         [of] => Command::Maintenance { of: of.clone(), change, at_unix_s },
         _ => Command::MaintenanceOfSeveral { of: selectors.clone(), change, at_unix_s },
@@ -54,14 +70,17 @@ pub async fn change(
     let claim = Claim { author, node: member.raft().name().clone(), reason: request.reason };
     let foreign = |state: &ClusterState| claims::on_servers(state, &selectors, change, &claim);
     let is_free = |state: &ClusterState| safety::refuse_if_strict(guard, &foreign(state));
-    let log_index = safety::commit(member, command, (guard, Some(&claim)), is_free).await?.index;
+    let log_index = if needs_quorum {
+        safety::commit(member, command, (guard, Some(&claim)), is_free).await?.index
+    } else {
+        member.applied()
+    };
+    stale::readmit(member, &stale);
     let real_server = join_abbreviated(&selectors);
     tracing::info!(%real_server, %change, "administrator changed server maintenance");
     // The change is applied on this node by now.
     let state = member.state();
-    let servers: BTreeSet<Target> =
-        selectors.iter().flat_map(|of| state.rules.select(of)).collect();
-    let servers: Vec<Target> = servers.into_iter().collect();
+    let servers = Vec::from_iter(select(&state, &selectors));
     let mut warnings = consequences(&state, &member.view(), &servers);
     warnings.extend(foreign(&before));
     warnings.extend(unsafe_rollback(&state, &member.view()).map(|fault| fault.to_string()));
@@ -80,13 +99,17 @@ pub async fn change(
     let checks = checks.flat_map(|(service, server)| service.checks_of(server));
     let check_round = checks.map(|check| check.interval + check.timeout).max().unwrap_or_default();
     Ok(MaintenanceResponse {
-        changed,
+        changed: changed || !stale.is_empty(),
         check_round_ms: u64::try_from(check_round.as_millis()).unwrap_or(u64::MAX),
         servers: servers.into_iter().map(Into::into).collect(),
         warnings,
         log_index,
         drained_by_node,
     })
+}
+
+fn select(state: &ClusterState, selectors: &[ServerSelector]) -> BTreeSet<Target> {
+    selectors.iter().flat_map(|of| state.rules.select(of)).collect()
 }
 
 /// Replaces each node with its servers, and checks that every selector matches.
@@ -219,6 +242,7 @@ mod tests {
                 service: None,
                 reason: None,
                 change: MaintenanceChange::Drain,
+                stale: false,
             };
             selectors(&state, &request).map(|found| join_abbreviated(&found))
         };

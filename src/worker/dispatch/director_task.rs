@@ -5,7 +5,7 @@
 use super::{
     guard_feed::GuardFeed,
     observers_io::SharedObservers,
-    projections,
+    primaries_io, projections,
     wait::{debounced, earliest},
 };
 use lvs_anycast::{BgpReport, MandateTracker, Mandates};
@@ -21,16 +21,17 @@ use lvs_dataplane::{
 };
 use lvs_diagnostics::{ConditionBoard, HostFacts, Replica, local_names};
 use lvs_director::{
-    NewAddresses, Policy, PolicyDecisions, PolicyInputs, SyncRestarts, UnitStates,
-    allow_for_omitted, group_specs, hold_blockers, in_maintenance, not_ready_reason,
+    NewAddresses, Policy, PolicyDecisions, PolicyInputs, Primaries, RoleInputs, SyncRestarts,
+    UnitStates, allow_for_omitted, group_specs, hold_blockers, in_maintenance, not_ready_reason,
     with_head_starts,
 };
 use lvs_events::VrrpPriorities;
 use lvs_health::TrackStates;
 use lvs_model::{
-    DegradedGroups, HoldBlockers, Holding, NodeName, Ownership, Penalties, Role, Roles,
+    DegradedGroups, HoldBlockers, Holding, NodeName, Ownership, Penalties, Role, Roles, Service,
     TimingProfile, VipName, VipProbeReport,
     config::AgentConfig,
+    primary::RoleRecords,
     state::{ClusterState, Target, join_abbreviated},
     verdict::{
         DynamicWeights, LocalVerdicts, Observation, ObserverPool, ObserverReports, local_verdicts,
@@ -64,6 +65,7 @@ pub struct VipReport {
     pub hold_blockers: HoldBlockers,
     pub degraded: DegradedGroups,
     pub vips_ready: VipsReady,
+    pub primaries: RoleRecords,
     pub applied_revision: u64,
     pub has_server_state: bool,
 }
@@ -175,6 +177,7 @@ pub struct DirectorOutputs {
     /// See [`PolicyDecisions::yielding`].
     pub yielding: watch::Sender<BTreeSet<VipName>>,
     pub priorities: watch::Sender<Arc<VrrpPriorities>>,
+    pub primaries: watch::Sender<Arc<RoleRecords>>,
     pub conditions: ConditionBoard,
 }
 
@@ -240,6 +243,9 @@ pub struct DirectorTask {
     guard: GuardFeed,
     observers: SharedObservers,
     policy: Policy,
+    primaries: Primaries,
+    /// The records as of the last pass, which a director also has on disk.
+    records: Arc<RoleRecords>,
     bgp_mandates: MandateTracker,
     groups: LocalGroups,
     new_addresses: NewAddresses,
@@ -260,8 +266,11 @@ impl DirectorTask {
         let guard = GuardFeed::new(guard);
         let policy = Policy::new(timing, BootClock.now());
         let (groups, cache) = Default::default();
+        let records = outputs.primaries.borrow().clone();
         let is_beside_keepalived = TakeoverStage::read(&config.data_dir).is_some();
         Self {
+            primaries: Primaries::new(BootClock.now()),
+            records,
             config,
             inputs,
             outputs,
@@ -279,12 +288,16 @@ impl DirectorTask {
     /// Runs until `shutdown`, or until the sender of an input is dropped.
     pub async fn run(mut self, shutdown: CancellationToken) -> Result<(), GuardGone> {
         let mut hosts = self.inputs.host.clone();
+        let mut overrides = self.outputs.primaries.subscribe();
         loop {
             self.update().await?;
+            let deadlines =
+                [self.policy.deadline(), self.primaries.deadline(), self.bgp_mandates.deadline()];
             tokio::select! {
                 () = shutdown.cancelled() => return Ok(()),
                 changed = self.inputs.changed() => if changed.is_err() { return Ok(()) },
-                () = earliest([self.policy.deadline(), self.bgp_mandates.deadline()]) => {}
+                () = earliest(deadlines) => {}
+                Ok(()) = overrides.changed() => {}
                 groups = adopted_groups(&self.config), if self.is_beside_keepalived => {
                     self.adopt(groups)?;
                 }
@@ -322,7 +335,9 @@ impl DirectorTask {
             self.guard.forget_inputs();
         }
         current.is_loaded &= !self.is_beside_keepalived;
-        let reports = current.view.observer_reports();
+        let view = current.view.clone();
+        let reports = view.observer_reports();
+        current.is_loaded &= self.follow_primaries(&current, &reports).await;
         self.refresh_cache(&current, &reports).await;
         let decisions = self.decide(&current, &reports);
         let for_reconciler = self.reconcile_inputs(&current, &reports, &decisions).await;
@@ -356,6 +371,53 @@ impl DirectorTask {
         Ok(())
     }
 
+    /// Updates the records of roles. Returns false while another director may have newer ones.
+    async fn follow_primaries(
+        &mut self,
+        current: &PassInputs,
+        reports: &ObserverReports<'_>,
+    ) -> bool {
+        let PassInputs { state, view, .. } = current;
+        let AgentConfig { node: me, tracks, data_dir, .. } = &*self.config;
+        let now = BootClock.now();
+        // Its keys arrive before it counts as live, and until then its votes are ignored.
+        let is_heard =
+            |node: &NodeName| view.nodes.get(node).is_some_and(|of| of.live && of.info.is_some());
+        let has_heard_all = current.is_loaded
+            && state.directors().all(|node| node.name == *me || is_heard(&node.name));
+        let has_listened = self.primaries.has_listened(has_heard_all, now);
+        let services = state.rules.services.values().map(|service| -> &Service { service });
+        let services: Vec<&Service> = services
+            .filter(|service| service.all_checks().any(|check| check.selects_role))
+            .collect();
+        let has_roles = !services.is_empty() || tracks.iter().any(|track| track.selects_role);
+        if !has_roles && self.records.is_empty() {
+            return true;
+        }
+        if !(current.is_loaded && has_listened) {
+            return false;
+        }
+        let observers =
+            self.observers.get(state, &ObserverPool::from_reports(state, reports)).await;
+        let inputs = RoleInputs { me, tracks, state, view, reports, observers: &observers };
+        let contests = inputs.contests(&services);
+        self.outputs.primaries.send_if_modified(|shared| {
+            let mut records = RoleRecords::clone(shared);
+            self.primaries.step(&mut records, &view.primaries(), &contests, now);
+            let has_changed = **shared != records;
+            *shared = Arc::new(records);
+            has_changed
+        });
+        let records = self.outputs.primaries.borrow().clone();
+        if records != self.records && state.is_director(me) {
+            // Before any client goes to a new primary.
+            primaries_io::write(data_dir, state.cluster_id.clone(), RoleRecords::clone(&records))
+                .await;
+        }
+        self.records = records;
+        true
+    }
+
     async fn refresh_cache(&mut self, current: &PassInputs, reports: &ObserverReports<'_>) {
         let PassInputs { state, view, .. } = current;
         if !Arc::ptr_eq(state, &self.cache.state) || !Arc::ptr_eq(view, &self.cache.view) {
@@ -384,6 +446,7 @@ impl DirectorTask {
             report: &current.report,
             ownership: &current.ownership,
             tracks: &current.tracks,
+            primaries: &self.records,
             units: &current.units,
             resynced: &self.inputs.resynced.borrow_and_update(),
             vip_probes: &self.inputs.vip_probes.borrow_and_update(),
@@ -433,6 +496,7 @@ impl DirectorTask {
             own: current.observations.clone(),
             local_verdicts: self.cache.local_verdicts.clone().unwrap_or_default(),
             is_leaderless: decisions.use_local_verdicts,
+            primaries: self.records.clone(),
             ownership: current.ownership.clone(),
             in_transit: BTreeSet::new(),
             former_holders,
@@ -463,6 +527,11 @@ impl DirectorTask {
         let mut degraded = decisions.degraded.clone().unwrap_or_default();
         degraded.retain(|_, degraded| !degraded.is_only_standby());
         VipReport {
+            primaries: if roles.has(Role::Director) {
+                RoleRecords::clone(&self.records)
+            } else {
+                RoleRecords::new()
+            },
             roles,
             holding,
             hold_blockers: hold_blockers(groups, me, missing, current.blockers.clone(), not_ready),

@@ -94,6 +94,7 @@ impl NodeStateTask {
             vip_probes: self.vip_probes.borrow_and_update().clone(),
             announcements: self.bgp.borrow_and_update().announcements.clone(),
             tracks: track_reports(&config.tracks, &self.tracks.borrow_and_update()),
+            primaries: vips.primaries,
             conditions: self.conditions.borrow_and_update().values().flatten().cloned().collect(),
             revision: vips.applied_revision,
             informed: vips.has_server_state,

@@ -12,8 +12,8 @@ use std::{
 };
 
 /// Maximum gossip entries per VIP group: VIP readiness, holding, fitness, whether it was moved
-/// away, and the last claim.
-const ENTRIES_PER_GROUP: usize = 5;
+/// away, the last claim, and its primary.
+const ENTRIES_PER_GROUP: usize = 6;
 
 /// Gossip keys of a real server whose number does not depend on the configuration, with a margin.
 const FIXED_KEYS: usize = 1000;

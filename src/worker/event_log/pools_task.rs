@@ -105,6 +105,7 @@ fn is_up(cluster: &ClusterState, decision: &Decision) -> Option<bool> {
             OutReason::Down(_)
             | OutReason::PathFault(_)
             | OutReason::RoleTaken(_)
+            | OutReason::Stale(_)
             | OutReason::Disabled,
         ) => Some(false),
         // A server's agent reports these for a moment whenever a service is new.

@@ -1,6 +1,8 @@
 //! The channels between a member's tasks, with their initial values.
 
-use crate::dispatch::{checks_task::CheckResults, director_task::VipReport, projections};
+use crate::dispatch::{
+    checks_task::CheckResults, director_task::VipReport, primaries_io, projections,
+};
 use lvs_anycast::{BgpControl, Mandates};
 use lvs_cluster::{
     gossip::{ClusterView, GossipPeers, KeyInventory, LossCounters, NodeInfo, NodeState},
@@ -15,6 +17,7 @@ use lvs_health::{HealthInputs, ProbeStats, SelfReports, TrackStates};
 use lvs_model::{
     Condition, HoldBlockers, LeaseMembership, Ownership, Penalties, VipProbeReport,
     config::AgentConfig,
+    primary::RoleRecords,
     state::Target,
     verdict::{Observation, TargetIndexes},
 };
@@ -42,6 +45,8 @@ pub struct Channels {
     pub gossip_losses: Arc<LossCounters>,
     pub report: Watch<ReconcileReport>,
     pub tracks: Watch<Arc<TrackStates>>,
+    /// The director task updates them, and so does an administrator's override.
+    pub primaries: watch::Sender<Arc<RoleRecords>>,
     /// The sync restarts up to which other directors' connections have been copied.
     pub resynced: Watch<SyncRestarts>,
     pub vip_report: Watch<Option<VipReport>>,
@@ -113,6 +118,7 @@ impl Channels {
             revision: 0,
             informed: false,
             tracks: Default::default(),
+            primaries: RoleRecords::new(),
         };
         let peer_keys = Arc::new(projections::peer_keys(&state));
         let inputs = ReconcileInputs {
@@ -126,6 +132,7 @@ impl Channels {
             own: Arc::default(),
             local_verdicts: Arc::default(),
             is_leaderless: false,
+            primaries: Arc::default(),
             ownership: Ownership::new(),
             in_transit: BTreeSet::new(),
             former_holders: BTreeSet::new(),
@@ -152,6 +159,9 @@ impl Channels {
             host_penalties: watch::channel(Vec::new()),
             report,
             tracks: watch::channel(Arc::default()),
+            primaries: watch::Sender::new(
+                primaries_io::read(&config.data_dir, raft.cluster_id()).into(),
+            ),
             resynced: watch::channel(SyncRestarts::default()),
             vip_report: watch::channel(None),
             check_results: watch::channel(CheckResults::default()),

@@ -37,6 +37,7 @@ use lvs_health::{ProbeStats, ScriptRunner};
 use lvs_model::{
     Condition, NodeId, NodeName, Role, ServiceName, TimingProfile,
     config::AgentConfig,
+    primary::RoleRecords,
     state::{ClusterState, Command, Target},
     verdict::Observation,
 };
@@ -99,6 +100,7 @@ pub struct Member {
     view: watch::Receiver<Arc<ClusterView>>,
     observations: watch::Receiver<Arc<BTreeMap<Target, Observation>>>,
     report: watch::Receiver<ReconcileReport>,
+    primaries: watch::Sender<Arc<RoleRecords>>,
     host: watch::Receiver<Arc<HostFacts>>,
     renewal_errors: watch::Receiver<Vec<String>>,
     guard_problems: watch::Receiver<Vec<GuardProblem>>,
@@ -134,6 +136,11 @@ impl Member {
     /// The current gossip view.
     pub fn view(&self) -> Arc<ClusterView> {
         self.view.borrow().clone()
+    }
+
+    /// The history of each role that a check or track selects.
+    pub const fn primaries(&self) -> &watch::Sender<Arc<RoleRecords>> {
+        &self.primaries
     }
 
     /// Lock this before writing key or certificate files.
@@ -485,6 +492,7 @@ impl Member {
             view: channels.view.1.clone(),
             observations: channels.observations.1.clone(),
             report: channels.report.1.clone(),
+            primaries: channels.primaries.clone(),
             host: channels.host.clone(),
             renewal_errors: channels.renewal_errors.1.clone(),
             guard_problems: guard.problems.clone(),

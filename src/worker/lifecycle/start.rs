@@ -603,6 +603,7 @@ impl MemberParts {
             bgp_mandates: channels.bgp_mandates.0.clone(),
             yielding: channels.vips.resources.yielding.clone(),
             priorities: channels.priorities.0.clone(),
+            primaries: channels.primaries.clone(),
         };
         let timing = self.identity.timing;
         let guard = self.guard.clone();

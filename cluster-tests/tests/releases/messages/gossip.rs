@@ -146,6 +146,7 @@ fn rewrite(entries: &Entries) -> Result<Entries, String> {
         vip_probes: view.vip_probes,
         announcements: view.announcements,
         tracks: view.tracks,
+        primaries: view.primaries,
         conditions: view.conditions,
         revision: view.revision,
         informed: view.informed,

@@ -123,16 +123,13 @@ fn node_cells(
     cells
 }
 
-fn tracks(Status { nodes, vips, .. }: &Status) -> Grid {
+fn tracks(Status { nodes, .. }: &Status) -> Grid {
     let all = nodes.iter().flat_map(|node| node.tracks.iter().map(move |track| (node, track)));
     let rows = all.map(|(node, (name, track))| {
-        // A primary that gives no answer keeps its VIP.
-        let is_active =
-            vips.iter().any(|vip| track.applies_to(&vip.name) && vip.holders.contains(&node.name));
         let state = match track.state {
             TrackHealth::Pending => Cell::new(Tone::Plain, "pending"),
             TrackHealth::Passing => Cell::new(Tone::Good, "passing"),
-            TrackHealth::Failing if track.selects_role && !is_active => {
+            TrackHealth::Failing if track.selects_role && !track.no_answer => {
                 Cell::new(Tone::Plain, "standby")
             }
             TrackHealth::Failing => Cell::new(Tone::Bad, "failing"),

@@ -165,6 +165,7 @@ fn vip_only_cluster_shows_tracks_and_no_ipvs() {
     let mut shown = sample::status();
     (shown.services, shown.counts) = Default::default();
     let track = lvs_model::TrackReport {
+        no_answer: false,
         state: TrackHealth::Passing,
         weight: Some(2),
         priority_change: 2,

@@ -15,6 +15,7 @@ fn info() -> NodeInfo {
 }
 
 const TRACK: lvs_model::TrackReport = lvs_model::TrackReport {
+    no_answer: false,
     state: lvs_model::TrackHealth::Failing,
     weight: Some(-20),
     priority_change: -20,
@@ -64,6 +65,7 @@ prop_compose! {
             vip_probes: Default::default(),
             announcements: Default::default(),
             tracks: [("proxy".parse().unwrap(), TRACK)].into(),
+            primaries: [("ipv6/db".parse().unwrap(), Default::default())].into(),
             conditions: Vec::new(),
             info: info(),
             observations: observations.into_iter().map(|(on, (i, reason, weight, since_unix_ms, fingerprint))| {
@@ -115,6 +117,7 @@ proptest! {
             vip_probes,
             announcements,
             tracks,
+            primaries,
             conditions,
             revision,
             informed,
@@ -140,6 +143,7 @@ proptest! {
             vip_probes,
             announcements,
             tracks,
+            primaries,
             conditions,
             revision,
             informed,
@@ -259,6 +263,7 @@ fn oversized_value_is_not_published() {
         revision: 3,
         informed: false,
         tracks: Default::default(),
+        primaries: Default::default(),
     };
     state.info.kernel = vec!["x".repeat(MAX_VALUE_BYTES)];
     let (entries, too_long) = entries(&state);

@@ -59,6 +59,7 @@ fn node_state(addr: SocketAddr, revision: u64) -> NodeState {
         revision,
         informed: false,
         tracks: Default::default(),
+        primaries: Default::default(),
     }
 }
 

@@ -22,7 +22,7 @@ use crate::kernel::{
         state::{ConntrackUse, NftState, TablePurpose},
         tables::source_nat::EXEMPT_IN,
     },
-    remnants::abort_sorry_sockets,
+    remnants::{abort_served_sockets, abort_sorry_sockets},
     routes::io::reply_routes::{ReplyFilters, add_reply_route, remove_reply_route, reply_routes},
     sysctls::{io::settings::Settings, settings::Setting},
 };
@@ -32,7 +32,7 @@ use lvs_model::bgp::is_bgp_interface;
 use lvs_model::shared::Shared;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     path::Path,
     time::Duration,
 };
@@ -280,7 +280,14 @@ impl Linux {
         let networks = addresses.iter().filter(|own| !own.is_host() && !is_link_local(own.address));
         let mtus = self.own_tables.mtus(networks.map(|own| &own.interface));
         let local_clients_error = self.own_tables.local_clients_error();
-        NftState { tables, local_clients_error, firewall: firewall.unwrap_or_default(), mtus }
+        let with_detoured_calls = self.own_tables.with_detoured_calls.clone();
+        NftState {
+            tables,
+            with_detoured_calls,
+            local_clients_error,
+            firewall: firewall.unwrap_or_default(),
+            mtus,
+        }
     }
 
     fn change_table(&mut self, step: &TableStep) -> Result<(), StepError> {
@@ -439,6 +446,10 @@ impl DataPlane for Linux {
 
     async fn end_sorry_connections(&mut self, former: Vec<FormerSorry>) {
         abort_sorry_sockets(former).await;
+    }
+
+    async fn end_local_connections(&mut self, services: BTreeSet<SocketAddr>) {
+        abort_served_sockets(services).await;
     }
 
     fn hidden_fault(&self) -> Option<String> {

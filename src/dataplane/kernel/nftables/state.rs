@@ -85,6 +85,8 @@ impl fmt::Display for TableId {
 pub struct NftState {
     /// The agent's tables, whoever has loaded them. Reply tables belong to the return path instead.
     pub tables: BTreeMap<TableId, Installed>,
+    /// The tables for local clients through which calls to a director may be open.
+    pub with_detoured_calls: BTreeSet<TableId>,
     /// The error with which the kernel has refused a table for local clients.
     pub local_clients_error: Option<String>,
     pub firewall: ConntrackUse,

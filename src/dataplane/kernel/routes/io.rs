@@ -3,6 +3,7 @@
 pub(crate) mod bgp_links;
 pub(crate) mod filters;
 pub(crate) mod host_routes;
+pub(crate) mod refused_calls;
 pub(crate) mod reply_routes;
 pub(crate) mod routing_entries;
 pub mod table;

@@ -6,7 +6,14 @@ pub(crate) mod forwarding;
 
 use crate::kernel::{family::Family, ipvs::sync_daemon::SyncDaemon};
 use lvs_model::{ConnectionSync, Tunnel, TunnelChecksum, ipvs::TIMEOUTS, verdict::stable_hash};
-use std::{borrow::Cow, collections::BTreeMap, net::IpAddr};
+use serde::{Deserialize, Serialize};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    net::{AddrParseError, IpAddr, SocketAddr},
+    str::FromStr,
+};
 
 /// A required kernel setting.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -139,6 +146,50 @@ pub static ARP_SILENCE: [Setting; 4] = [
     Setting::new("net/ipv4/conf/all/arp_announce", "2", AlsoAccepts::Nothing),
     Setting::new("net/ipv4/conf/lo/arp_announce", "2", AlsoAccepts::Nothing),
 ];
+
+/// The name of the setting of [`refuse_calls`].
+pub const REFUSED_CALLS: &str = "refused-calls";
+
+/// The TCP connections to one port of a VIP that arrive on one interface.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct Calls {
+    pub to: SocketAddr,
+    pub interface: String,
+}
+
+impl Calls {
+    pub fn on(interface: &str, to: SocketAddr) -> Self {
+        Self { to, interface: interface.to_owned() }
+    }
+
+    /// Those of this machine's programs.
+    pub fn own(to: SocketAddr) -> Self {
+        Self::on("lo", to)
+    }
+}
+
+impl fmt::Display for Calls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.to, self.interface)
+    }
+}
+
+impl FromStr for Calls {
+    type Err = AddrParseError;
+
+    fn from_str(text: &str) -> Result<Self, AddrParseError> {
+        let (to, interface) = text.split_once('/').unwrap_or_default();
+        Ok(Self::on(interface, to.parse()?))
+    }
+}
+
+pub fn refuse_calls(calls: &BTreeSet<Calls>) -> Option<Setting> {
+    let value = calls.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
+    (!value.is_empty()).then(|| Setting {
+        value: Cow::Owned(value),
+        ..Setting::on_demand(REFUSED_CALLS.to_owned(), "")
+    })
+}
 
 /// The name of the sysctl `arp_ignore` of an interface, or of `all`.
 pub fn arp_ignore_name(interface: &str) -> String {

@@ -168,6 +168,7 @@ impl CachedInputs {
             own,
             local_verdicts: heard_verdicts,
             is_leaderless: _,
+            primaries,
             ownership,
             in_transit,
             former_holders,
@@ -183,7 +184,7 @@ impl CachedInputs {
             == (&previous.roles, &previous.address, &previous.vips_ready, &previous.withdrawn)
             && (ownership, in_transit, kept_whole)
                 == (&previous.ownership, &previous.in_transit, &previous.kept_whole)
-            && *former_holders == previous.former_holders
+            && (former_holders, primaries) == (&previous.former_holders, &previous.primaries)
             && (&state.nodes, &state.rules.vips)
                 == (&previous.state.nodes, &previous.state.rules.vips)
             && observed.networks == self.networks;

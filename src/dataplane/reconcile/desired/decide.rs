@@ -14,6 +14,7 @@ use crate::{
 use arcstr::ArcStr;
 use lvs_model::{
     ForwardMethod, Holding, NodeName, RealServer, Scheduler, Service, Weight,
+    primary::{RoleOf, RoleRecord},
     state::{ClusterState, Target},
     verdict::{DynamicWeight, LocalVerdicts, Observation},
 };
@@ -153,6 +154,10 @@ impl PoolEvidence for OwnEvidence<'_> {
 
     fn local_verdicts(&self) -> &LocalVerdicts {
         &self.input.local_verdicts
+    }
+
+    fn role_record(&self, role: &RoleOf) -> Option<&RoleRecord> {
+        self.input.primaries.get(role)
     }
 
     fn weight_so_far(&self, service: &Service, server: &RealServer) -> Option<Weight> {

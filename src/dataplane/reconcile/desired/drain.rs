@@ -352,8 +352,7 @@ fn prospect(
     let prospect = match why {
         OutReason::Down(_) | OutReason::PathFault(_) => {
             match decision.failure {
-                Some(FailureKind::Standby) => Prospect::Over,
-                // Another server has the role, whatever has become of this one.
+                // Until another server has the role, this one may only be restarting its manager.
                 _ if another_passes && service.selects_role(server) => Prospect::Over,
                 // If the whole pool is gone, as while its switch restarts, a client that is reset
                 // has no better server to connect to.
@@ -362,7 +361,7 @@ fn prospect(
             }
         }
         OutReason::QuorumLost(_) => Prospect::Alive,
-        OutReason::RoleTaken(_) => Prospect::Over,
+        OutReason::RoleTaken(_) | OutReason::Stale(_) => Prospect::Over,
         OutReason::VipNotReady(_) => Prospect::Silent,
         OutReason::NoVerdict
         | OutReason::NoReport(_)

@@ -1,64 +1,141 @@
 //! Chooses the addresses with which programs reach a service whose VIP this machine has. No I/O.
 //!
 //! The active director needs another source for direct routing and tunnels, whose servers would
-//! respond to themselves. A real server also needs a way out for the services that it does not run.
+//! respond to themselves. A real server also needs a way out for the services that it does not run,
+//! and for its own while it is out of rotation.
 
-use super::{Desired, DesiredInput, is_local, local_servers, service_keys};
+use super::{Desired, DesiredInput, is_local, local_servers, own_server, service_keys};
 use crate::kernel::{
-    ServiceKey,
-    nftables::{state::TableId, table::Table, tables::local_clients::LocalClients},
+    Family, ServiceKey,
+    nftables::{
+        state::{TableId, TablePurpose},
+        tables::local_clients::LocalClients,
+    },
+    sysctls::settings::{Calls, refuse_calls},
 };
-use lvs_model::{RealServer, Service, is_same_network};
+use lvs_model::{Protocol, RealServer, Service, is_same_network};
 use std::{
     collections::BTreeMap,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    time::Duration,
 };
 
 /// The limit on VIP and port pairs, since the table is compared twice a second.
 const MAX_SERVICES: usize = 1024;
 
-/// One table for each address of this machine that is used.
-pub(super) fn tables(input: &DesiredInput<'_>, desired: &Desired) -> Vec<(TableId, Table)> {
-    let services = input.state.rules.services.values();
-    let keys = services.filter(|service| service.listener.serves_local_clients());
-    let keys = keys.flat_map(|service| {
-        let is_elsewhere = !desired.lo_vips.is_empty() && !runs_here(input, service);
-        let is_standby = input.ownership.get(&service.vip).is_some_and(|of| !of.is_held());
-        service_keys(&input.state, service).into_iter().filter_map(move |key| {
-            let is_in_ipvs = desired.services.contains_key(&key);
-            let is_on_lo = key.address().is_some_and(|vip| desired.lo_vips.contains(&vip));
-            // A standby that is a real server hides the VIP from its own IPVS.
-            let needs_detour = is_elsewhere && is_on_lo && (is_standby || !is_in_ipvs);
-            (is_in_ipvs || needs_detour).then_some((service, key, needs_detour))
-        })
-    });
-    let mut tables = BTreeMap::<IpAddr, LocalClients>::new();
-    let mut ways_out = BTreeMap::new();
-    for (service, key, needs_detour) in keys.take(MAX_SERVICES) {
-        let ServiceKey::Address { protocol, address: vip, port } = key else { continue };
-        let found = if needs_detour {
-            *ways_out.entry(vip).or_insert_with(|| way_to_director(input, desired, vip))
-        } else {
-            way_to_server(input, service, vip)
-        };
-        let Some((own, remote)) = found else { continue };
-        let table = tables.entry(own).or_default();
-        table.services.push((protocol, SocketAddr::new(vip, port)));
-        // With IPv6, only a firewall rejects a local source, as firewalld does.
-        table.relay = table.relay.or((vip.is_ipv4() || needs_detour).then_some(remote));
-        if needs_detour {
-            table.detours.insert(vip, remote);
-        }
-    }
-    tables.into_iter().map(|(own, clients)| clients.table(own)).collect()
+/// The way of this machine's calls to one port of a VIP.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Way {
+    /// Its own IPVS table chooses the server.
+    Ipvs,
+    /// They go to the active director, since this machine does not run the service.
+    Detour,
+    /// It runs the service. New calls take the detour only if `is_away`.
+    Own { is_away: bool },
 }
 
-/// The director could send such a connection back here, with a source that the kernel rejects.
-fn runs_here(input: &DesiredInput<'_>, service: &Service) -> bool {
-    input.state.destinations(service).any(|server| {
-        input.state.is_server_at(server, input.address)
-            || input.observed.interface_with(server.address).is_some()
-    })
+/// Adds one table for each address of this machine that is used.
+pub(super) fn add(input: &DesiredInput<'_>, desired: &mut Desired) {
+    let nftables = &input.observed.nftables;
+    let mut tables = BTreeMap::<IpAddr, LocalClients>::new();
+    let mut ways_out = BTreeMap::new();
+    let mut room = MAX_SERVICES;
+    for (service, protocol, to, way) in ways(input, desired) {
+        let vip = to.ip();
+        let found = match way {
+            _ if room == 0 => None,
+            Way::Ipvs => way_to_server(input, service, vip),
+            Way::Detour | Way::Own { .. } => {
+                *ways_out.entry(vip).or_insert_with(|| way_to_director(input, desired, vip))
+            }
+        };
+        if way == (Way::Own { is_away: true })
+            && (found.is_none() || nftables.local_clients_error.is_some())
+        {
+            desired.stranded_calls.insert(to);
+        }
+        let Some((own, remote)) = found else { continue };
+        // A server in rotation needs no rules, which would cost its clients time.
+        let id = TableId(TablePurpose::LocalClients(own), Family::from_address(&own));
+        if way == (Way::Own { is_away: false }) && !nftables.with_detoured_calls.contains(&id) {
+            continue;
+        }
+        room -= 1;
+        let table = tables.entry(own).or_default();
+        table.services.push((protocol, to));
+        table.idle_timeout = input
+            .state
+            .rules
+            .ipvs
+            .longest_timeout_s("tcp_timeout")
+            .map(|s| Duration::from_secs(s.into()));
+        // With IPv6, only a firewall rejects a local source, as firewalld does.
+        table.relay = table.relay.or((vip.is_ipv4() || way != Way::Ipvs).then_some(remote));
+        if way != Way::Ipvs {
+            table.detours.insert(vip, remote);
+        }
+        if let Way::Own { is_away } = way {
+            table.own.push((to, is_away));
+        }
+    }
+    for own in nat_servers(input) {
+        tables.entry(own).or_default().is_nat_server = true;
+    }
+    desired.add_tables(tables.into_iter().map(|(own, clients)| clients.table(own)));
+    let stranded = desired.stranded_calls.iter().filter(|to| desired.role_ports.contains_key(to));
+    let strays = desired.stray_clients.iter().filter(|calls| {
+        let (address, port) = (calls.to.ip(), calls.to.port());
+        let key = ServiceKey::Address { protocol: Protocol::Tcp, address, port };
+        !desired.services.contains_key(&key)
+    });
+    let refused = stranded.copied().map(Calls::own).chain(strays.cloned()).collect();
+    desired.settings.extend(refuse_calls(&refused));
+}
+
+/// This director's addresses as a NAT server of a VIP that it does not have.
+fn nat_servers(input: &DesiredInput<'_>) -> Vec<IpAddr> {
+    let services = input.state.rules.services.values();
+    let of_others = services
+        .filter(|service| input.ownership.get(&service.vip).is_some_and(|of| !of.is_held()));
+    let servers = of_others.flat_map(|service| local_servers(input, service));
+    servers.filter(|server| server.forward.is_nat()).map(|server| server.address).collect()
+}
+
+/// The ports whose calls may need rules.
+fn ways<'a>(
+    input: &'a DesiredInput<'_>,
+    desired: &Desired,
+) -> Vec<(&'a Service, Protocol, SocketAddr, Way)> {
+    let mut ways = Vec::new();
+    let services = input.state.rules.services.values();
+    for service in services.filter(|service| service.listener.serves_local_clients()) {
+        // Nothing listens at the VIP's port for a server that has a port of its own.
+        let runs_here = |port: u16| {
+            input.state.destinations(service).any(|server| {
+                server.port.is_none_or(|own| own == port) && own_server::is_here(input, server)
+            })
+        };
+        let is_standby = input.ownership.get(&service.vip).is_some_and(|of| !of.is_held());
+        let mut is_away = BTreeMap::new();
+        for key in service_keys(&input.state, service) {
+            let ServiceKey::Address { protocol, address, port } = key else { continue };
+            let is_in_ipvs = desired.services.contains_key(&key);
+            // A standby that is a real server hides the VIP from its own IPVS.
+            let would_stay = desired.lo_vips.contains(&address) && (is_standby || !is_in_ipvs);
+            let way = match (would_stay, would_stay && runs_here(port)) {
+                (true, false) => Way::Detour,
+                (true, true) if protocol == Protocol::Tcp => {
+                    let family = key.family();
+                    let decide = || own_server::must_send_calls_away(input, service, family);
+                    Way::Own { is_away: *is_away.entry(family).or_insert_with(decide) }
+                }
+                _ if is_in_ipvs => Way::Ipvs,
+                _ => continue,
+            };
+            ways.push((&**service, protocol, SocketAddr::new(address, port), way));
+        }
+    }
+    ways
 }
 
 /// This director's address in a server's network, or else in the VIP's, and that server's address.

@@ -268,13 +268,7 @@ impl Planner<'_> {
 
     /// Flows are remembered at least as long as any director remembers them.
     fn timeout_s(&self, name: &str, default: u32) -> u32 {
-        let ipvs = &self.input.state.rules.ipvs;
-        let chosen = ipvs
-            .nodes
-            .values()
-            .chain([&ipvs.all])
-            .filter_map(|values| values.get(name)?.parse().ok());
-        chosen.fold(default, u32::max)
+        default.max(self.input.state.rules.ipvs.longest_timeout_s(name).unwrap_or(0))
     }
 }
 

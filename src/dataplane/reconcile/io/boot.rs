@@ -1,10 +1,12 @@
 //! Puts a real server's VIPs on `lo` at boot, before the programs that bind them start.
 
-use super::Owned;
+use super::{BootRecord, Owned};
 use crate::{
     kernel::{
         AddressStep, DataPlane, DataPlaneError, IpvsUse, KernelStep, SettingStep, StepFailure,
-        addresses::io::address::AddressError, io::Linux, sysctls::settings::ARP_SILENCE,
+        addresses::io::address::AddressError,
+        io::Linux,
+        sysctls::settings::{ARP_SILENCE, refuse_calls},
     },
     reconcile::{claims::Claims, desired::Desired, plan::plan},
 };
@@ -25,7 +27,7 @@ pub enum BootError {
 /// of date, the agent corrects that once it has the configuration.
 pub async fn add_recorded_vips(data_dir: &Path) -> Result<(), BootError> {
     let mut owned = Owned::open(data_dir)?;
-    let lo_vips = owned.lo_vips().clone();
+    let BootRecord { lo_vips, refused } = owned.for_boot().clone();
     if lo_vips.is_empty() {
         return Ok(());
     }
@@ -34,7 +36,11 @@ pub async fn add_recorded_vips(data_dir: &Path) -> Result<(), BootError> {
     let added_to_lo = &lo_vips - &observed.lo_addresses;
     let claims = Claims { vips: lo_vips.clone(), added_to_lo, ..Claims::default() };
     owned.set(owned.claims().union(&claims))?;
-    let desired = Desired { lo_vips, settings: ARP_SILENCE.to_vec(), ..Desired::default() };
+    // While it was down, another server may have become the primary.
+    let is_boot = observed.lo_addresses.is_disjoint(&lo_vips);
+    let refusal = refuse_calls(&refused).filter(|_| is_boot);
+    let settings = ARP_SILENCE.iter().cloned().chain(refusal).collect();
+    let desired = Desired { lo_vips, settings, ..Desired::default() };
     let mut steps = plan(&desired, &observed, &Claims::default());
     steps.retain(|step| {
         matches!(

@@ -23,7 +23,7 @@ pub async fn hand_back(
     let claims = owned.claims().clone();
     // First, so that a later `leave` removes nothing even if a step fails.
     owned.set(Claims::default())?;
-    owned.record_lo_vips(&BTreeSet::new())?;
+    owned.record_for_boot(Default::default())?;
     let services = services.into_iter().filter(|(key, _)| claims.contains(key));
     let services = services.map(|(key, service)| (key, service.into())).collect();
     let observed = plane.observe(IpvsUse::IfLoaded).await?;

@@ -1,7 +1,10 @@
 //! Records which VIPs and marks are or were the cluster's, so that the agent may remove their
 //! kernel state later.
 
-use crate::{kernel::DataPlaneError, reconcile::claims::Claims};
+use crate::{
+    kernel::{DataPlaneError, sysctls::settings::Calls},
+    reconcile::{claims::Claims, desired::Desired},
+};
 use lvs_base::io::{write_behind, write_failures::refuses_writes};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -20,11 +23,30 @@ struct OwnedRecord {
     version: u32,
     #[serde(flatten)]
     claims: Claims,
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    lo_vips: BTreeSet<IpAddr>,
+    #[serde(flatten)]
+    boot: BootRecord,
     /// Absent up to 0.4.0, which adopted every VIP that it served.
     #[serde(default)]
     added_to_lo: Option<BTreeSet<IpAddr>>,
+}
+
+/// What a real server sets up at its next boot. It outlasts a withdrawal.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct BootRecord {
+    /// The VIPs that this node last served from `lo`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub lo_vips: BTreeSet<IpAddr>,
+    /// These are refused until the agent knows which server has their role.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub refused: BTreeSet<Calls>,
+}
+
+impl From<&Desired> for BootRecord {
+    fn from(desired: &Desired) -> Self {
+        let own = desired.role_ports.keys().copied().map(Calls::own);
+        let refused = own.chain(desired.stray_clients.iter().cloned()).collect();
+        Self { lo_vips: desired.lo_vips.clone(), refused }
+    }
 }
 
 /// The record, in memory and on disk.
@@ -32,8 +54,7 @@ struct OwnedRecord {
 pub struct Owned {
     path: PathBuf,
     claims: Claims,
-    /// The VIPs that this node last served from `lo`. They outlast a withdrawal, for the next boot.
-    lo_vips: BTreeSet<IpAddr>,
+    boot: BootRecord,
     /// The disk refused it, so the next call writes the record again.
     is_unsaved: bool,
 }
@@ -46,11 +67,11 @@ impl Owned {
     /// any VIP that was removed from the configuration while the agent was down.
     pub fn open(data_dir: &Path) -> Result<Self, DataPlaneError> {
         let path = data_dir.join(RECORD);
-        let (claims, lo_vips) = match write_behind::read(&path, RECORD_BYTES)? {
+        let (claims, boot) = match write_behind::read(&path, RECORD_BYTES)? {
             None => Default::default(),
-            Some(content) => parse(&path, &content).map(|read| (read.claims, read.lo_vips))?,
+            Some(content) => parse(&path, &content).map(|read| (read.claims, read.boot))?,
         };
-        Ok(Self { path, claims, lo_vips, is_unsaved: false })
+        Ok(Self { path, claims, boot, is_unsaved: false })
     }
 
     pub fn claims(&self) -> &Claims {
@@ -63,22 +84,22 @@ impl Owned {
         if claims == self.claims && !self.is_unsaved {
             Ok(())
         } else {
-            self.write(claims, self.lo_vips.clone())
+            self.write(claims, self.boot.clone())
         }
     }
 
-    pub fn lo_vips(&self) -> &BTreeSet<IpAddr> {
-        &self.lo_vips
+    pub fn for_boot(&self) -> &BootRecord {
+        &self.boot
     }
 
-    /// Like [`Self::set`], for the VIPs on `lo`.
-    pub fn record_lo_vips(&mut self, vips: &BTreeSet<IpAddr>) -> Result<(), DataPlaneError> {
-        if *vips == self.lo_vips { Ok(()) } else { self.write(self.claims.clone(), vips.clone()) }
+    /// Like [`Self::set`], for the next boot.
+    pub fn record_for_boot(&mut self, boot: BootRecord) -> Result<(), DataPlaneError> {
+        if boot == self.boot { Ok(()) } else { self.write(self.claims.clone(), boot) }
     }
 
-    fn write(&mut self, claims: Claims, lo_vips: BTreeSet<IpAddr>) -> Result<(), DataPlaneError> {
+    fn write(&mut self, claims: Claims, boot: BootRecord) -> Result<(), DataPlaneError> {
         let added_to_lo = Some(claims.added_to_lo.clone());
-        let content = OwnedRecord { version: VERSION, claims, lo_vips, added_to_lo };
+        let content = OwnedRecord { version: VERSION, claims, boot, added_to_lo };
         let text = serde_json::to_vec(&content).expect("addresses and numbers are JSON");
         self.is_unsaved = match write_behind::replace(&self.path, Some(text)) {
             Ok(_) => false,
@@ -86,7 +107,7 @@ impl Owned {
             Err(error) => return Err(error.into()),
         };
         self.claims = content.claims;
-        self.lo_vips = content.lo_vips;
+        self.boot = content.boot;
         Ok(())
     }
 }
@@ -105,7 +126,7 @@ fn parse(path: &Path, content: &[u8]) -> Result<OwnedRecord, DataPlaneError> {
             content.version
         ))));
     }
-    let adopted = &content.lo_vips & &content.claims.vips;
+    let adopted = &content.boot.lo_vips & &content.claims.vips;
     content.claims.added_to_lo = content.added_to_lo.take().unwrap_or(adopted);
     Ok(content)
 }

@@ -1,6 +1,9 @@
 //! Classifies each server of a service by what is known about it. No I/O.
 
-use super::evidence::{PoolEvidence, Reprieve};
+use super::{
+    evidence::{PoolEvidence, Reprieve},
+    primary, recall,
+};
 use crate::reconcile::{
     decision::{Class, OutReason},
     weight::{self, ServerShare},
@@ -34,6 +37,8 @@ pub(super) struct Candidate<'a> {
     pub(super) reprieve: Option<Reprieve>,
     /// It is down or has no verdict, but passes this director's own probe.
     pub(super) can_stand_in: bool,
+    /// It must not get clients while it fails, even if no server passes.
+    pub(super) is_barred: bool,
     /// Its checks have been slow lately, or have failed briefly.
     pub(super) is_busy: bool,
     /// It has no verdict yet, and this director's own probe does not speak against a first one.
@@ -64,7 +69,8 @@ pub(super) fn classify_all<'a>(
     let servers = service.servers.values().enumerate();
     let mut candidates: Vec<_> =
         servers.map(|(index, server)| classify(evidence, service, index, server)).collect();
-    keep_first_primary(evidence, service, &mut candidates);
+    primary::keep_only_primary(evidence, service, &mut candidates);
+    recall::bar_outlasted(evidence, &mut candidates);
     candidates
 }
 
@@ -138,6 +144,7 @@ fn classify<'a>(
         path_fault,
         reprieve,
         can_stand_in,
+        is_barred: false,
         is_busy: reported.is_busy,
         awaits_first_result,
     }
@@ -217,33 +224,4 @@ pub(super) fn is_in_use(
     server: &RealServer,
 ) -> bool {
     evidence.weight_so_far(service, server) > Some(Weight(0))
-}
-
-/// Makes standbys of all but the first server to have had the role. A former primary often restarts
-/// as a primary, and loses the writes that it has accepted once it is demoted.
-///
-/// The address families are independent, since one machine may be a server in both.
-fn keep_first_primary(evidence: &dyn PoolEvidence, service: &Service, all: &mut [Candidate<'_>]) {
-    for is_ipv4 in [true, false] {
-        let mut primaries: Vec<&mut Candidate<'_>> = all
-            .iter_mut()
-            .filter(|candidate| service.selects_role(candidate.server))
-            .filter(|candidate| candidate.server.address.is_ipv4() == is_ipv4)
-            .filter(|candidate| matches!(candidate.class, Class::Healthy | Class::Unreachable))
-            .collect();
-        primaries.sort_by_key(|primary| {
-            let up_since = match evidence.state().verdicts.get(&primary.target) {
-                Some((Verdict::Up, why)) => why.since_unix_ms,
-                Some((Verdict::Down, _)) | None => u64::MAX,
-            };
-            // The kernel also knows the order of verdicts that were reached without a leader.
-            (!is_in_use(evidence, service, primary.server), up_since)
-        });
-        let [first, others @ ..] = &mut primaries[..] else { continue };
-        for other in others {
-            other.class = Class::Standby;
-            other.finding = ServerReadiness::Unfit(OutReason::RoleTaken(first.server.name.clone()));
-            other.path_fault = None;
-        }
-    }
 }

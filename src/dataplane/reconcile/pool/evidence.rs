@@ -2,6 +2,7 @@
 
 use lvs_model::{
     NodeName, RealServer, Service, VipName, Weight,
+    primary::{RoleOf, RoleRecord, RoleRecords},
     state::{ClusterState, Target, Verdict, VerdictReason},
     verdict::{DynamicWeight, DynamicWeights, LocalVerdicts, Observation},
 };
@@ -12,6 +13,7 @@ use std::collections::BTreeMap;
 pub type VipsReady = BTreeMap<VipName, Result<(), String>>;
 
 static NO_VERDICTS: LocalVerdicts = LocalVerdicts::new();
+static NO_PRIMARIES: RoleRecords = RoleRecords::new();
 
 /// The inputs of a judgement. The defaults suit a node that does not forward, and so predicts what
 /// the directors do.
@@ -28,6 +30,9 @@ pub trait PoolEvidence {
     fn local_verdicts(&self) -> &LocalVerdicts {
         &NO_VERDICTS
     }
+
+    /// The history of a role that a check selects.
+    fn role_record(&self, role: &RoleOf) -> Option<&RoleRecord>;
 
     /// The verdict that counts.
     fn verdict(&self, target: &Target) -> Option<(Verdict, &VerdictReason)> {
@@ -79,6 +84,7 @@ pub struct SharedEvidence<'a> {
     vips_ready: &'a BTreeMap<NodeName, VipsReady>,
     weights: &'a DynamicWeights,
     local_verdicts: &'a LocalVerdicts,
+    primaries: &'a RoleRecords,
 }
 
 impl<'a> SharedEvidence<'a> {
@@ -87,12 +93,17 @@ impl<'a> SharedEvidence<'a> {
         vips_ready: &'a BTreeMap<NodeName, VipsReady>,
         weights: &'a DynamicWeights,
     ) -> Self {
-        Self { state, vips_ready, weights, local_verdicts: &NO_VERDICTS }
+        Self { state, vips_ready, weights, local_verdicts: &NO_VERDICTS, primaries: &NO_PRIMARIES }
     }
 
     #[must_use]
     pub const fn with_local_verdicts(self, local_verdicts: &'a LocalVerdicts) -> Self {
         Self { local_verdicts, ..self }
+    }
+
+    #[must_use]
+    pub const fn with_primaries(self, primaries: &'a RoleRecords) -> Self {
+        Self { primaries, ..self }
     }
 }
 
@@ -111,5 +122,9 @@ impl PoolEvidence for SharedEvidence<'_> {
 
     fn local_verdicts(&self) -> &LocalVerdicts {
         self.local_verdicts
+    }
+
+    fn role_record(&self, role: &RoleOf) -> Option<&RoleRecord> {
+        self.primaries.get(role)
     }
 }

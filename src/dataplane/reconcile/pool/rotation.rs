@@ -174,9 +174,10 @@ impl<'a> RotationDraft<'a> {
     /// must reach neither a server that may be a standby, nor a former primary beside the new one.
     fn may_recall(&self, member: &Candidate<'_>) -> bool {
         let may_have_role =
-            self.admitted == 0 && member.failure.is_some_and(|kind| kind <= FailureKind::Unready);
+            self.admitted == 0 && member.failure.is_some_and(|kind| kind <= FailureKind::Hung);
         member.class.has_failed()
             && member.has_vip
+            && !member.is_barred
             && (may_have_role || !self.service.selects_role(member.server))
     }
 

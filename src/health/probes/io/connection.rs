@@ -3,7 +3,7 @@
 use super::{
     context::ProbeContext,
     deadline::{ProbeError, passed},
-    tls,
+    late_greeting, tls,
 };
 use crate::probes::secrets::masked;
 use lvs_base::io::datagram;
@@ -70,8 +70,12 @@ pub(super) async fn probe(
     let sent = check.steps.iter().filter_map(|step| {
         if let Step::Send(bytes) = step { Some(bytes.as_slice()) } else { None }
     });
-    let mut connection = ProbeConnection::connect(context, check.transport, sent.collect()).await?;
-    if let Some(tls) = check.tls.as_ref().filter(|_| !check.has_starttls()) {
+    let first_tls = check.tls.as_ref().filter(|_| !check.has_starttls());
+    let is_greeted = first_tls.is_none()
+        && matches!(check.steps.first(), Some(Step::Expect { .. } | Step::ExpectBytes(_)));
+    let mut connection =
+        ProbeConnection::connect(context, check.transport, is_greeted, sent.collect()).await?;
+    if let Some(tls) = first_tls {
         connection = connection.start_tls(tls).await?;
     }
     for step in &check.steps {
@@ -95,16 +99,22 @@ pub(super) async fn probe(
 }
 
 impl<'a> ProbeConnection<'a> {
+    /// `is_greeted` is true if the server speaks first.
     pub(super) async fn connect(
         context: ProbeContext<'a>,
         transport: Transport,
+        is_greeted: bool,
         secrets: Vec<&'a [u8]>,
     ) -> Result<Self, ProbeError> {
         let (local, line) = match transport {
-            Transport::Tcp => context
-                .connect()
-                .await
-                .map(|stream| (stream.local_addr(), Channel::Stream(Box::new(stream))))?,
+            Transport::Tcp => {
+                let stream = if is_greeted {
+                    late_greeting::connect(context).await?
+                } else {
+                    context.connect().await?
+                };
+                (stream.local_addr(), Channel::Stream(Box::new(stream)))
+            }
             Transport::Udp => context
                 .connect_udp()
                 .await

@@ -60,14 +60,31 @@ impl ProbeContext<'_> {
                 Err(error) => Err(self.connect_error(&error).await),
             }
         };
-        self.deadline.run_until_reply("connect", connecting).await.map_err(|error| {
-            match error.outcome {
-                ProbeOutcome::Failed => {
-                    ProbeError::from_cause(Cause::NotConnected(self.address, error.reason))
-                }
-                ProbeOutcome::Passed | ProbeOutcome::Skipped | ProbeOutcome::Unable => error,
+        let connected = self.deadline.run_until_reply("connect", connecting).await;
+        connected.map_err(|error| self.not_connected(error))
+    }
+
+    /// Tests whether the port is open, without the server's program noticing. The last packet of
+    /// the handshake is held back, and a reset takes its place.
+    pub(super) async fn half_open(&self) -> Result<(), ProbeError> {
+        let socket = self.socket(Type::STREAM, Protocol::TCP).await?;
+        let set = socket.set_tcp_quickack(false).and(socket.set_linger(Some(Duration::ZERO)));
+        set.map_err(ProbeError::skipped)?;
+        let connecting = async {
+            let connected = TcpSocket::from_std_stream(socket.into()).connect(self.address).await;
+            connected.map(drop).map_err(|error| ProbeError::from_io_error(&error))
+        };
+        let connected = self.deadline.run_until_reply("connect", connecting).await;
+        connected.map_err(|error| self.not_connected(error))
+    }
+
+    fn not_connected(&self, error: ProbeError) -> ProbeError {
+        match error.outcome {
+            ProbeOutcome::Failed => {
+                ProbeError::from_cause(Cause::NotConnected(self.address, error.reason))
             }
-        })
+            ProbeOutcome::Passed | ProbeOutcome::Skipped | ProbeOutcome::Unable => error,
+        }
     }
 
     async fn tcp_socket(&self) -> Result<TcpSocket, ProbeError> {

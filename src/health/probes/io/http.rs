@@ -6,6 +6,7 @@ mod framing;
 pub mod head;
 mod hop;
 mod http1;
+mod patroni;
 
 use super::{context::ProbeContext, deadline::ProbeError, tls};
 use body::BodyCheck;
@@ -56,11 +57,12 @@ impl HttpOutcome {
 pub(super) async fn probe(
     context: ProbeContext<'_>,
     check: &HttpCheck,
+    selects_role: bool,
 ) -> Result<Reason, ProbeError> {
     let mut causes = Vec::new();
     let mut last_note = None;
     for request in check.requests() {
-        let result = follow(context, check, request).await.map_err(|fault| {
+        let result = follow(context, check, request, selects_role).await.map_err(|fault| {
             if check.further.is_empty() {
                 fault
             } else {
@@ -80,8 +82,10 @@ async fn follow(
     context: ProbeContext<'_>,
     check: &HttpCheck,
     request: &HttpRequest,
+    selects_role: bool,
 ) -> Result<(u16, Option<Cause>), ProbeError> {
     let mut hop = Hop::first(context.address, check, request);
+    hop.selects_role = selects_role;
     for redirects in 0..=MAX_REDIRECTS {
         let result =
             connect_and_send(ProbeContext { address: hop.address, ..context }, check.version, &hop)

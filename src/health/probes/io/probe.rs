@@ -35,14 +35,19 @@ pub async fn probe(
         } else {
             None
         };
-        dispatch(scripts, target, context, resolved.as_deref().unwrap_or(&check.kind)).await
+        let kind = resolved.as_deref().unwrap_or(&check.kind);
+        dispatch(scripts, target, context, kind, check.selects_role).await
     };
     let (outcome, reason, weight) = match result.await {
         Ok((reason, weight)) => (ProbeOutcome::Passed, reason, weight),
         Err(ProbeError { outcome, reason }) => (outcome, reason, None),
     };
     let took = started.elapsed().saturating_sub(deadline.own_delay());
-    ProbeResult { outcome, reason, weight, took }
+    let mut result = ProbeResult { outcome, reason, weight, took };
+    if !check.selects_role {
+        result.pass_if_full();
+    }
+    result
 }
 
 /// Dispatches on the check type. Returns the reason, and a weight if the check reports one.
@@ -51,6 +56,7 @@ async fn dispatch(
     target: &Target,
     context: ProbeContext<'_>,
     kind: &CheckKind,
+    selects_role: bool,
 ) -> Result<(Reason, Option<Weight>), ProbeError> {
     let plain = |reason_text: String| passed(reason_text, None);
     let weighted = |(reason_text, weight)| (plain(reason_text), weight);
@@ -60,7 +66,7 @@ async fn dispatch(
         CheckKind::Ping => ping::probe(context).await.map(plain),
         // The server's own agent watches the process. Observers only ping the host.
         CheckKind::Process(_) => ping::probe(context).await.map(|_| passed("host responds", None)),
-        CheckKind::Http(check) => Box::pin(http::probe(context, check)).await,
+        CheckKind::Http(check) => Box::pin(http::probe(context, check, selects_role)).await,
         CheckKind::Steps(check) => Box::pin(connection::probe(context, check)).await,
         CheckKind::Protocol(check) => Box::pin(protocol::probe(context, check)).await,
         CheckKind::Dns(check) => Box::pin(dns::probe(context, check)).await.map(plain),

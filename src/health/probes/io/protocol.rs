@@ -3,7 +3,7 @@
 use super::{
     connection::ProbeConnection,
     context::{ProbeContext, unable},
-    deadline::{ProbeDeadline, ProbeError},
+    deadline::{ProbeDeadline, ProbeError, passed},
     grpc, secret_files,
 };
 use crate::probes::protocols::{
@@ -15,7 +15,7 @@ use lvs_model::{
         protocol::{AppProtocol, ProtocolCheck},
         tls::TlsCheck,
     },
-    verdict::Reason,
+    verdict::{Cause, Reason},
 };
 use std::{
     collections::BTreeMap,
@@ -23,11 +23,27 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-/// Bounds [`USER_NAME_INDEX`], from which servers are never removed otherwise.
+/// Bounds [`LOGINS`], from which servers are never removed otherwise.
 const MAX_REMEMBERED_SERVERS: usize = 1 << 16;
+/// After this many logins in a row without a response, the server delays them on purpose. It keeps
+/// each connection for longer than the last, so more logins would use up its connections.
+const MAX_DELAYED_LOGINS: u8 = 3;
 
-/// [`ProbeParams::user_name_index`] by server, where it is not 0.
-static USER_NAME_INDEX: Mutex<BTreeMap<SocketAddr, u8>> = Mutex::new(BTreeMap::new());
+const REFUSED_LOGIN: &str = "login refused, which the server may log: set `user`";
+const DELAYED_LOGIN: &str = "the server delays refused logins: set `user`";
+const ONLY_PORT: &str =
+    "only the port is tested, since the server delays refused logins: set `user`";
+
+/// What a checker has learnt from its logins to one server without `user`.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+struct Logins {
+    /// See [`ProbeParams::user_name_index`].
+    name_index: u8,
+    delayed: u8,
+}
+
+/// Only servers that have other than the default.
+static LOGINS: Mutex<BTreeMap<SocketAddr, Logins>> = Mutex::new(BTreeMap::new());
 
 /// Why an attempt did not pass.
 enum AttemptError {
@@ -53,14 +69,19 @@ pub(super) async fn probe(
     let secret = secret_files::password(check.secret_file.as_deref(), context.deadline).await?;
     let password = password.as_deref().map(Vec::as_slice);
     let secret = secret.as_deref().map(Vec::as_slice);
+    let server = context.address;
+    let before =
+        logins().get(&server).copied().filter(|_| check.user.is_none()).unwrap_or_default();
+    if before.delayed >= MAX_DELAYED_LOGINS {
+        return context.half_open().await.map(|()| passed(ONLY_PORT, None));
+    }
+    let is_greeted = check.protocol.greets() && (check.starttls || check.tls.is_none());
     let mut prefers_tls = true;
     loop {
+        let secrets = password.into_iter().collect();
         let connection =
-            ProbeConnection::connect(context, check.transport, password.into_iter().collect())
-                .await?;
-        let name_index = user_name_indexes().get(&context.address).copied().unwrap_or_default();
+            ProbeConnection::connect(context, check.transport, is_greeted, secrets).await?;
         let local = connection.local;
-        let server = context.address;
         let params = ProbeParams {
             local,
             server,
@@ -68,20 +89,28 @@ pub(super) async fn probe(
             secret,
             random: rand::random(),
             prefers_tls,
-            user_name_index: name_index,
+            user_name_index: before.name_index,
         };
         let mut conversation =
             protocols::conversation(check, &params).expect("gRPC was handled above");
         let result = drive(connection, check, conversation.as_mut(), context.deadline).await;
-        if conversation.wants_another_name() {
-            let mut names = user_name_indexes();
-            if names.len() >= MAX_REMEMBERED_SERVERS {
-                names.clear();
+        let is_delayed =
+            conversation.awaits_refusal() && result.is_err() && context.deadline.has_passed();
+        let after = Logins {
+            name_index: before.name_index.wrapping_add(conversation.wants_another_name().into()),
+            delayed: if is_delayed { before.delayed + 1 } else { 0 },
+        };
+        if after != before {
+            let mut all = logins();
+            if all.len() >= MAX_REMEMBERED_SERVERS {
+                all.clear();
             }
-            names.insert(server, name_index.wrapping_add(1));
+            all.insert(server, after);
         }
         match result {
             Ok(reason) => return Ok(reason),
+            // The greeting has shown that the server is alive.
+            Err(_) if is_delayed => return Ok(passed(DELAYED_LOGIN, None)),
             Err(AttemptError::Fault(fault)) => return Err(fault),
             // Happens at most once: the second attempt does not try TLS.
             Err(AttemptError::TlsRefused) => prefers_tls = false,
@@ -89,8 +118,8 @@ pub(super) async fn probe(
     }
 }
 
-fn user_name_indexes() -> MutexGuard<'static, BTreeMap<SocketAddr, u8>> {
-    USER_NAME_INDEX.lock().unwrap_or_else(PoisonError::into_inner)
+fn logins() -> MutexGuard<'static, BTreeMap<SocketAddr, Logins>> {
+    LOGINS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 async fn drive(
@@ -103,7 +132,10 @@ async fn drive(
         connection = connection.start_tls(tls).await?;
     }
     let mut action = conversation.begin();
-    let goodbye = loop {
+    let unexpected = |connection: &ProbeConnection<'_>, response: &[u8]| {
+        format!("unexpected response: {}", connection.render(response))
+    };
+    let (goodbye, result) = loop {
         match action {
             Action::Receive => {}
             Action::Send(bytes) => connection.send(&bytes).await?,
@@ -123,14 +155,19 @@ async fn drive(
                 continue;
             }
             Action::RetryWithoutTls => return Err(AttemptError::TlsRefused),
-            Action::Pass(goodbye) => break goodbye,
-            Action::Refused(response) => {
-                let what = format!("unexpected response: {}", connection.render(&response));
-                let is_rejected = conversation.has_unsent_query();
-                let error = if is_rejected { ProbeError::rejected } else { ProbeError::failed };
-                return Err(error(what).into());
+            Action::Pass(goodbye) => break (goodbye, Ok("response matched")),
+            Action::PassWithoutLogin => break (Vec::new(), Ok(REFUSED_LOGIN)),
+            Action::NoRow(goodbye) => {
+                break (goodbye, Err(ProbeError::failed("the query returned no rows")));
             }
-            Action::Failed(why) => return Err(ProbeError::failed(why).into()),
+            Action::Error(text, goodbye) => {
+                break (goodbye, Err(ProbeError::rejected(unexpected(&connection, &text))));
+            }
+            Action::Full => return Err(ProbeError::from_cause(Cause::Full).into()),
+            Action::Refused(response) => {
+                return Err(ProbeError::failed(unexpected(&connection, &response)).into());
+            }
+            Action::Failed(why) => return Err(ProbeError::rejected(why).into()),
             Action::Unable(why) => return Err(unable(why.to_owned()).into()),
         }
         action = match connection.message(|received| conversation.message_length(received)).await {
@@ -140,8 +177,10 @@ async fn drive(
         };
     };
     if !goodbye.is_empty() {
-        // The check has passed, and the server may already have closed.
+        // The result is known, and the server may already have closed.
         let _ = connection.send(&goodbye).await;
     }
-    Ok(connection.close("response matched").await?)
+    // Servers log a connection that ends abruptly, so a failed probe also closes in order.
+    let closed = connection.close(result.as_ref().map_or("", |summary| summary)).await;
+    Ok(result.and(closed)?)
 }

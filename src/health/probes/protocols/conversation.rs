@@ -16,6 +16,15 @@ pub enum Action {
     RetryWithoutTls,
     /// The check passed. Send these bytes, if any, before closing.
     Pass(Vec<u8>),
+    /// A database has refused a check without `user`, which passes. It is alive.
+    PassWithoutLogin,
+    /// A running database has no row for the query. Send these bytes before closing.
+    NoRow(Vec<u8>),
+    /// A database has answered with this error, which says nothing of its role. Send the second
+    /// bytes, if any, before closing.
+    Error(Vec<u8>, Vec<u8>),
+    /// A database has no connection left.
+    Full,
     /// The check failed with this response from the server.
     Refused(Vec<u8>),
     /// The check failed for this reason.
@@ -25,7 +34,6 @@ pub enum Action {
 }
 
 pub(super) const NO_TLS: &str = "the server does not support TLS";
-pub(super) const NO_ROW: &str = "the query returned no rows";
 
 /// The client side of one probe.
 pub trait Conversation: Send + Sync {
@@ -38,8 +46,8 @@ pub trait Conversation: Send + Sync {
     /// Handles one message.
     fn on_message(&mut self, message: &[u8]) -> Action;
 
-    /// Returns true if the check has a query, and the login for it is not complete.
-    fn has_unsent_query(&self) -> bool {
+    /// Returns true while a login without `user` awaits its refusal.
+    fn awaits_refusal(&self) -> bool {
         false
     }
 
@@ -48,8 +56,8 @@ pub trait Conversation: Send + Sync {
         false
     }
 
-    /// Returns true if the server logs a warning for the default user name, and might not for
-    /// another.
+    /// Returns true if the server takes the default user name for an account whose login does harm,
+    /// and might not do so for another.
     fn wants_another_name(&self) -> bool {
         false
     }

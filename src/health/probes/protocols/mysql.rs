@@ -5,7 +5,7 @@
 
 use super::{
     CLIENT_NAME, ProbeParams,
-    conversation::{Action, Conversation, NO_ROW, NO_TLS},
+    conversation::{Action, Conversation, NO_TLS},
 };
 use lvs_model::check::protocol::ProtocolCheck;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
@@ -25,9 +25,18 @@ const SECURE_CONNECTION: u32 = 1 << 15;
 const MULTI_RESULTS: u32 = 1 << 17;
 const PLUGIN_AUTH: u32 = 1 << 19;
 
-/// Errors about the account, not the server: access denied (1045, 1698), plugin not loaded (1524),
-/// TLS required (3159). MySQL 8 assigns an unknown user a random plugin.
-const ACCOUNT_ERRORS: [u16; 4] = [1045, 1524, 1698, 3159];
+/// Errors about the account, not the server: access denied (1045, 1698), no account for this host
+/// (1130), plugin not loaded (1524), TLS required (3159). A server treats an unknown user like one
+/// of its accounts, which it picks by the name.
+const ACCOUNT_ERRORS: [u16; 5] = [1045, 1130, 1524, 1698, 3159];
+/// Too many connections, in all or of this user.
+const FULL_ERRORS: [u16; 3] = [1040, 1203, 1226];
+/// A read-only server's refusals of a query.
+const READ_ONLY_ERRORS: [u16; 3] = [1290, 1792, 1836];
+
+/// MariaDB counts a signature of another length as an aborted handshake.
+const ED25519_PLUGIN: &[u8] = b"client_ed25519";
+const ED25519_BYTES: usize = 64;
 
 /// MySQL logs a deprecation warning for every login by this plugin.
 const SHA256_PLUGIN: &[u8] = b"sha256_password";
@@ -63,6 +72,8 @@ enum Awaited {
     Login,
     /// The rejection of a deliberately empty password. Holds the reason to report.
     Refusal(&'static str),
+    /// The same for a server that lacks the required TLS.
+    RefusalWithoutTls,
     Columns,
     Row,
 }
@@ -118,7 +129,11 @@ impl<'a> Mysql<'a> {
         self.tls &= greeting.has_tls;
         match (self.check.starttls, self.tls) {
             (false, false) => self.log_in(&greeting),
-            (true, false) => Action::Failed(NO_TLS),
+            (true, false) => {
+                self.awaited = Awaited::RefusalWithoutTls;
+                self.password = &[];
+                self.log_in(&greeting)
+            }
             (_, true) => {
                 self.greeting = Some(greeting);
                 let request = self.client();
@@ -162,9 +177,12 @@ impl<'a> Mysql<'a> {
             return self.password();
         }
         let Some(plugin) = AuthPlugin::from_name(name) else {
+            self.wants_another_name = self.check.user.is_none() && name != ED25519_PLUGIN;
+            let length = if name == ED25519_PLUGIN { ED25519_BYTES } else { 1 };
             return self.unable(
                 "unsupported authentication plugin: give the user mysql_native_password or \
                  caching_sha2_password",
+                length,
             );
         };
         let scrambled = plugin.scramble(self.password, &salt[..salt.len().min(SALT_BYTES)]);
@@ -174,53 +192,52 @@ impl<'a> Mysql<'a> {
     /// Sends the clear password, which caching_sha2_password needs once after each server start.
     fn password(&mut self) -> Action {
         if !self.tls && !self.password.is_empty() {
-            return self.unable("the server accepts the password only over TLS: enable TLS on it");
+            return self
+                .unable("the server accepts the password only over TLS: enable TLS on it", 1);
         }
         let password = [self.password, &[0]].concat();
         Action::Send(self.packet(&password))
     }
 
-    /// Finishes the login with an empty password, since an aborted one counts against this host.
+    /// Finishes the login with `length` zeros, since an aborted one counts against this host.
     /// Without a configured user the check still passes.
-    fn unable(&mut self, what: &'static str) -> Action {
-        let empty = self.packet(&[0]);
-        if self.check.user.is_none() {
-            return Action::Pass(empty);
+    fn unable(&mut self, what: &'static str, length: usize) -> Action {
+        if self.check.user.is_some() && self.awaited == Awaited::Login {
+            self.awaited = Awaited::Refusal(what);
         }
-        self.awaited = Awaited::Refusal(what);
-        Action::Send(empty)
+        Action::Send(self.packet(&vec![0; length]))
     }
 
     fn logged_in(&mut self) -> Action {
         let check = self.check;
-        let Some(query) = &check.query else { return self.goodbye() };
+        let Some(query) = &check.query else { return Action::Pass(self.goodbye()) };
         let query = [&[QUERY][..], query.as_bytes()].concat();
         self.awaited = Awaited::Columns;
         self.sequence = 0;
         Action::Send(self.packet(&query))
     }
 
-    fn goodbye(&mut self) -> Action {
+    fn goodbye(&mut self) -> Vec<u8> {
         self.sequence = 0;
-        Action::Pass(self.packet(&[QUIT]))
+        self.packet(&[QUIT])
     }
 
     /// Handles an error packet. Except before the login, the text starts with `#` and a
     /// five-character SQLSTATE.
-    fn refused(&self, code: u16, error_text: &[u8]) -> Action {
-        if self.check.user.is_none()
-            && self.awaited == Awaited::Login
-            && ACCOUNT_ERRORS.contains(&code)
-        {
-            return Action::Pass(Vec::new());
+    fn refused(&mut self, code: u16, error_text: &[u8]) -> Action {
+        let text = error_text.strip_prefix(b"#").and_then(|rest| rest.get(5..));
+        let text = text.unwrap_or(error_text).to_vec();
+        match self.awaited {
+            Awaited::Columns | Awaited::Row if READ_ONLY_ERRORS.contains(&code) => {
+                Action::NoRow(self.goodbye())
+            }
+            Awaited::Columns | Awaited::Row => Action::Error(text, self.goodbye()),
+            _ if FULL_ERRORS.contains(&code) => Action::Full,
+            _ if self.check.user.is_none() && ACCOUNT_ERRORS.contains(&code) => {
+                Action::PassWithoutLogin
+            }
+            _ => Action::Error(text, Vec::new()),
         }
-        Action::Refused(
-            error_text
-                .strip_prefix(b"#")
-                .and_then(|error_text| error_text.get(5..))
-                .unwrap_or(error_text)
-                .to_vec(),
-        )
     }
 }
 
@@ -233,8 +250,8 @@ impl Conversation for Mysql<'_> {
         }
     }
 
-    fn has_unsent_query(&self) -> bool {
-        self.check.query.is_some() && !matches!(self.awaited, Awaited::Columns | Awaited::Row)
+    fn awaits_refusal(&self) -> bool {
+        self.check.user.is_none() && self.awaited == Awaited::Login
     }
 
     fn message_length(&self, received: &[u8]) -> Option<usize> {
@@ -253,12 +270,14 @@ impl Conversation for Mysql<'_> {
         let is_end = packet.first() == Some(&0xfe) && packet.len() < END_BYTES;
         match (self.awaited, packet) {
             (Awaited::Refusal(what), _) => Action::Unable(what),
+            (Awaited::RefusalWithoutTls, [0xfe, wanted @ ..]) => self.switch(wanted),
+            (Awaited::RefusalWithoutTls, _) => Action::Failed(NO_TLS),
             (_, [0xff, low, high, error_text @ ..]) => {
                 self.refused(u16::from_le_bytes([*low, *high]), error_text)
             }
             (Awaited::Greeting, _) => match Greeting::read(packet) {
                 Some(greeting) => self.greeted(greeting),
-                None => Action::Refused(packet.to_vec()),
+                None => Action::Error(packet.to_vec(), Vec::new()),
             },
             (Awaited::Login, [0, ..]) => self.logged_in(),
             (Awaited::Login, [0xfe, wanted @ ..]) => self.switch(wanted),
@@ -266,15 +285,16 @@ impl Conversation for Mysql<'_> {
             // required.
             (Awaited::Login, [1, 3]) => Action::Receive,
             (Awaited::Login, [1, 4]) => self.password(),
-            (Awaited::Login, _) => Action::Refused(packet.to_vec()),
+            (Awaited::Login, _) if self.check.user.is_none() => Action::PassWithoutLogin,
+            (Awaited::Login, _) => Action::Error(packet.to_vec(), Vec::new()),
             // An OK packet: the statement has no result set.
-            (Awaited::Columns, [0, ..]) => Action::Failed(NO_ROW),
+            (Awaited::Columns, [0, ..]) => Action::NoRow(self.goodbye()),
             (Awaited::Columns, _) => {
                 self.awaited = if is_end { Awaited::Row } else { Awaited::Columns };
                 Action::Receive
             }
-            (Awaited::Row, _) if is_end => Action::Failed(NO_ROW),
-            (Awaited::Row, _) => self.goodbye(),
+            (Awaited::Row, _) if is_end => Action::NoRow(self.goodbye()),
+            (Awaited::Row, _) => Action::Pass(self.goodbye()),
         }
     }
 
@@ -361,9 +381,10 @@ mod tests {
             .decode(b"8f488f4fb11aba3ff19f01a27ccc2d0f5d0fb5ca0d9f087dc5af3efd0fdac9da")
             .unwrap();
         let end = [0xfe, 0, 0, 2, 0];
-        for (last, expected) in
-            [(&b"\x011"[..], Action::Pass(packet(0, &[QUIT]))), (&end[..], Action::Failed(NO_ROW))]
-        {
+        for (last, expected) in [
+            (&b"\x011"[..], Action::Pass(packet(0, &[QUIT]))),
+            (&end[..], Action::NoRow(packet(0, &[QUIT]))),
+        ] {
             let mut mysql = Mysql::new(&check, &params(Some(b"secret")));
             assert_eq!(mysql.begin(), Action::Receive);
             let Action::Send(login) = mysql.on_message(&packet(0, greeting)) else {
@@ -402,7 +423,7 @@ mod tests {
         let unknown = || Mysql { awaited: Awaited::Login, ..Mysql::new(&check, &params(None)) };
         assert_eq!(
             unknown().on_message(&packet(2, b"\xff\xf4\x05#HY000Plugin is not loaded")),
-            Action::Pass(Vec::new())
+            Action::PassWithoutLogin
         );
         let mut mysql = unknown();
         assert_eq!(
@@ -411,7 +432,7 @@ mod tests {
         );
         assert_eq!(
             mysql.on_message(&packet(4, b"\xff\x15\x04#28000Access denied")),
-            Action::Pass(Vec::new())
+            Action::PassWithoutLogin
         );
         assert!(mysql.wants_another_name());
         assert_eq!(
@@ -421,18 +442,33 @@ mod tests {
     }
 
     #[test]
+    fn errors_in_place_of_a_greeting_tell_full_from_unwelcome_and_blocked() {
+        let check = ProtocolCheck::new(AppProtocol::Mysql);
+        let react = |code: u16| {
+            let error = [&[0xff][..], &code.to_le_bytes(), b"text"].concat();
+            Mysql::new(&check, &params(None)).on_message(&packet(0, &error))
+        };
+        assert_eq!(react(1040), Action::Full);
+        assert_eq!(react(1130), Action::PassWithoutLogin);
+        assert_eq!(react(1129), Action::Error(b"text".to_vec(), Vec::new()));
+    }
+
+    #[test]
     fn unsupported_login_is_still_completed() {
         let check = ProtocolCheck {
             user: Some("probe".to_owned()),
             ..ProtocolCheck::new(AppProtocol::Mysql)
         };
-        for (wanted, why) in [
-            (&[1, 4][..], "enable TLS"),
-            (&b"\xfeclient_ed25519\0salt"[..], "unsupported authentication plugin"),
+        for (wanted, zeros, why) in [
+            (&[1, 4][..], 1, "enable TLS"),
+            (&b"\xfeclient_ed25519\0salt"[..], 64, "unsupported authentication plugin"),
         ] {
             let mut mysql =
                 Mysql { awaited: Awaited::Login, ..Mysql::new(&check, &params(Some(b"secret"))) };
-            assert_eq!(mysql.on_message(&packet(4, wanted)), Action::Send(packet(5, &[0])));
+            assert_eq!(
+                mysql.on_message(&packet(4, wanted)),
+                Action::Send(packet(5, &vec![0; zeros]))
+            );
             let refused = mysql.on_message(&packet(6, b"\xff\x15\x04#28000Access denied"));
             assert!(matches!(refused, Action::Unable(reason) if reason.contains(why)), "{why}");
         }

@@ -2,7 +2,7 @@
 
 use super::{
     CLIENT_NAME, ProbeParams,
-    conversation::{Action, Conversation, NO_ROW, NO_TLS},
+    conversation::{Action, Conversation, NO_TLS},
     scram::{INVALID_CHALLENGE, Scram},
 };
 use data_encoding::HEXLOWER;
@@ -18,6 +18,11 @@ const SCRAM: &[u8] = b"SCRAM-SHA-256";
 
 /// Classes of SQLSTATE: lack of resources, start or shutdown, system error, internal error.
 const SERVER_FAULTS: [&[u8]; 4] = [b"53", b"57", b"58", b"XX"];
+/// `too_many_connections`, and the text of PgBouncer's error, whose SQLSTATE is a general one.
+const TOO_MANY: &[u8] = b"53300";
+const POOLER_IS_FULL: &[u8] = b"no more connections allowed";
+/// A standby's refusals of a query: a read-only transaction, and a recovery in progress.
+const ONLY_ON_PRIMARY: [&[u8]; 2] = [b"25006", b"55000"];
 
 // Frontend message types.
 const PASSWORD: &[u8] = b"p";
@@ -114,20 +119,30 @@ impl<'a> Postgresql<'a> {
         let field =
             |kind: u8| body.split(|byte| *byte == 0).find_map(|field| field.strip_prefix(&[kind]));
         let state = field(b'C').unwrap_or_default();
+        let text = field(b'M').unwrap_or(body);
+        if state == TOO_MANY || text.starts_with(POOLER_IS_FULL) {
+            return Action::Full;
+        }
         if !self.logs_in() && state.get(..2).is_some_and(|class| !SERVER_FAULTS.contains(&class)) {
-            return Action::Pass(Vec::new());
+            return Action::PassWithoutLogin;
         }
         // pg_hba.conf may have `hostnossl`.
         if self.has_optional_tls && self.awaited == Awaited::Login && state == b"28000" {
             return Action::RetryWithoutTls;
         }
-        Action::Refused(field(b'M').unwrap_or(body).to_vec())
+        match self.awaited {
+            Awaited::Row if ONLY_ON_PRIMARY.contains(&state) => {
+                Action::NoRow(framed(TERMINATE, &[]))
+            }
+            Awaited::Row => Action::Error(text.to_vec(), framed(TERMINATE, &[])),
+            Awaited::Tls | Awaited::Login => Action::Error(text.to_vec(), Vec::new()),
+        }
     }
 
     /// Handles `ReadyForQuery`, after the login or after the query.
     fn ready(&mut self) -> Action {
         match (&self.check.query, self.awaited) {
-            (Some(_), Awaited::Row) => Action::Failed(NO_ROW),
+            (Some(_), Awaited::Row) => Action::NoRow(framed(TERMINATE, &[])),
             (Some(query), Awaited::Tls | Awaited::Login) => {
                 let query_message = framed(QUERY, &[query.as_bytes(), &[0]]);
                 self.awaited = Awaited::Row;
@@ -146,10 +161,6 @@ impl Conversation for Postgresql<'_> {
         let database = self.check.database.as_deref().unwrap_or("postgres").as_bytes();
         let names = [&b"user\0"[..], self.user(), b"\0database\0", database, b"\0\0"].concat();
         Action::Send(framed(&[], &[&VERSION.to_be_bytes(), &names]))
-    }
-
-    fn has_unsent_query(&self) -> bool {
-        self.check.query.is_some() && self.awaited != Awaited::Row
     }
 
     fn message_length(&self, received: &[u8]) -> Option<usize> {
@@ -189,7 +200,7 @@ impl Conversation for Postgresql<'_> {
             (b'D', _) => Action::Pass(framed(TERMINATE, &[])),
             // Notices, parameters, the cancel key, column descriptions and command completions.
             (b'N' | b'S' | b'K' | b'T' | b'C' | b'I', _) => Action::Receive,
-            _ => Action::Refused(message.to_vec()),
+            _ => Action::Error(message.to_vec(), Vec::new()),
         }
     }
 }
@@ -216,12 +227,25 @@ mod tests {
     fn without_login_it_matches_pg_isready() {
         let check = ProtocolCheck::new(AppProtocol::Postgresql);
         let react = |message: Vec<u8>| Postgresql::new(&check, &params(None)).on_message(&message);
-        assert_eq!(
-            react(framed(b"R", &[b"\0\0\0\x0aSCRAM-SHA-256\0\0"])),
-            Action::Pass(Vec::new())
-        );
-        assert_eq!(react(framed(b"E", &[b"C08P01\0Mno such user\0\0"])), Action::Pass(Vec::new()));
-        assert_eq!(react(framed(b"E", &[b"C53300\0Mfull\0\0"])), Action::Refused(b"full".to_vec()));
+        let scram = framed(b"R", &[b"\0\0\0\x0aSCRAM-SHA-256\0\0"]);
+        assert_eq!(react(scram), Action::Pass(Vec::new()));
+        assert_eq!(react(framed(b"E", &[b"C08P01\0Mno such user\0\0"])), Action::PassWithoutLogin);
+        assert_eq!(react(framed(b"E", &[b"C53300\0Mfull\0\0"])), Action::Full);
+    }
+
+    #[test]
+    fn only_a_standby_s_refusal_counts_as_no_row() {
+        let check = ProtocolCheck {
+            user: Some("probe".to_owned()),
+            query: Some("select pg_current_wal_lsn()".to_owned()),
+            ..ProtocolCheck::new(AppProtocol::Postgresql)
+        };
+        let react = |error: &[u8]| {
+            Postgresql { awaited: Awaited::Row, ..Postgresql::new(&check, &params(None)) }
+                .on_message(&framed(b"E", &[error]))
+        };
+        assert_matches!(react(b"C55000\0Mrecovery is in progress\0\0"), Action::NoRow(_));
+        assert_matches!(react(b"C08P01\0Mserver login has been failing\0\0"), Action::Error(..));
     }
 
     #[test]
@@ -245,7 +269,7 @@ mod tests {
         };
         let auth_request = |method: u32, data: &[u8]| framed(b"R", &[&method.to_be_bytes(), data]);
         for (last, expected) in
-            [(b"D", Action::Pass(framed(b"X", &[]))), (b"Z", Action::Failed(NO_ROW))]
+            [(b"D", Action::Pass(framed(b"X", &[]))), (b"Z", Action::NoRow(framed(b"X", &[])))]
         {
             let mut postgresql = Postgresql::new(&check, &params(Some(b"secret")));
             assert_eq!(

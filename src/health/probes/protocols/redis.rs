@@ -32,7 +32,8 @@ impl Conversation for Redis<'_> {
         match self.password.take() {
             Some(_) if begins(message, "+OK") => self.begin(),
             None if begins(message, "+PONG") => Action::Pass(Vec::new()),
-            Some(_) | None => Action::Refused(message.to_vec()),
+            _ if begins(message, "-ERR max number of clients") => Action::Full,
+            Some(_) | None => Action::Error(message.to_vec(), Vec::new()),
         }
     }
 }

@@ -51,11 +51,20 @@ pub struct TrackPoller {
     /// The last process found, with its PID. It counts until it exits or is superseded.
     running: Option<(i32, WatchedProcess)>,
     vip_due: Instant,
+    /// The last check of a port has passed.
+    has_passed: bool,
 }
 
 impl TrackPoller {
     pub fn new(scripts: ScriptRunner) -> Self {
-        Self { scripts, pending_read: None, search: None, running: None, vip_due: Instant::now() }
+        Self {
+            scripts,
+            pending_read: None,
+            search: None,
+            running: None,
+            vip_due: Instant::now(),
+            has_passed: false,
+        }
     }
 
     /// Polls once. Returns within the track's timeout, or slightly later for a script that times
@@ -72,8 +81,14 @@ impl TrackPoller {
             }
             TrackKind::Ping(hosts) => ping_any(hosts, track.timeout).await,
             TrackKind::Check { address, check } => {
-                let (ProbeResult { outcome, reason, .. }, silent) =
+                let check = &Check { selects_role: track.selects_role, ..Check::clone(check) };
+                let (mut result, silent) =
                     join(probe_port(*address, check), self.silent_vip(*address, check, vips)).await;
+                if self.has_passed {
+                    result.pass_if_full();
+                }
+                let ProbeResult { outcome, reason, .. } = result;
+                self.has_passed = outcome == ProbeOutcome::Passed;
                 let is_conclusive = || {
                     if track.selects_role {
                         denies_role(&reason, check)
@@ -191,6 +206,10 @@ fn evaluate((ended, line): (ScriptEnd, String), track: &Track) -> TrackResult {
     let would_be_fault = track.weight.is_none() && !track.reverse && !track.selects_role;
     if cannot_run && would_be_fault {
         return TrackResult::CannotRun(format!("unable to run: {why}"));
+    }
+    let is_late = matches!(why.cause(), Cause::Timeout { .. });
+    if track.selects_role && !track.reverse && (cannot_run || is_late) {
+        return TrackResult::BadResponse(why.to_string());
     }
     track_result(outcome, &why)
 }

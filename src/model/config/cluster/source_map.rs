@@ -85,7 +85,7 @@ impl SourceMap {
             | Warning::VipNamesNoDirectors { vip, .. } => self.vips.get(vip),
             Warning::NodesLackModule { service, .. }
             | Warning::OnePacketWithNat { service }
-            | Warning::TcpCheckOfMysql { service }
+            | Warning::MysqlCheckWithoutUser { service }
             | Warning::CheckOfVip { service, .. }
             | Warning::ThresholdCountsClosed { service, .. }
             | Warning::SlowStartFloods { service, .. }

@@ -105,8 +105,8 @@ fn common() -> Vec<Key> {
             .about("Also [check the VIP](probes.md#in-path-checks) on the server."),
         Key::new("selects_role", switch()).default(false).about(
             "Servers that fail this check are [healthy \
-             standbys](health-checks.md#primary-and-standbys). If several pass, only the first gets \
-             clients.",
+             standbys](health-checks.md#primary-and-standbys). Only the primary gets clients, and \
+             a replaced one stays out.",
         ),
     ]
 }

@@ -44,6 +44,17 @@ pub fn read(socket: &mut NftSocket, family: u8, name: &str) -> Result<TableConte
     Ok(content)
 }
 
+/// Tells whether a set has any element, at a cost that does not grow with their number.
+pub fn has_elements(family: u8, table: &str, set: &str) -> Result<bool, NftError> {
+    let mut content = TableContent::default();
+    for elements in
+        NftSocket::open()?.first_objects(uapi::GET_ELEMENTS, family, &in_set(table, set))?
+    {
+        content.add_elements(&elements);
+    }
+    Ok(!content.elements.is_empty())
+}
+
 /// Writes a table atomically. Its dynamic sets keep their elements if possible.
 pub fn write(table: &Arc<Table>) -> Result<Installed, NftError> {
     let socket = &mut NftSocket::open()?;

@@ -13,11 +13,16 @@ use crate::kernel::{
         io::install,
         state::{Installed, TableId, TablePurpose},
         table::{Table, protocol},
+        tables::local_clients::{AWAY, DETOURS, FLOWS},
         uapi::{GET_TABLE, nfta},
     },
 };
 use lvs_base::errors::with_sources;
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -28,6 +33,8 @@ const MAX_AGE: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub struct OwnTables {
     found: BTreeMap<TableId, Installed>,
+    /// See [`NftState::with_detoured_calls`](crate::kernel::nftables::state::NftState).
+    pub with_detoured_calls: BTreeSet<TableId>,
     /// The generation at the last reading, and its time.
     last_read: Option<(Option<u32>, Instant)>,
     /// Tables that forwarding can do without, and that the kernel has refused with this error. They
@@ -59,6 +66,7 @@ impl OwnTables {
             return Ok(());
         }
         let mut found = BTreeMap::new();
+        let mut with_detoured_calls = BTreeSet::new();
         for family in Family::ALL {
             for table in install::list(socket, GET_TABLE, protocol(family), &Attributes::default())?
             {
@@ -66,10 +74,17 @@ impl OwnTables {
                 let Some(id) = TableId::parse(family, &name) else { continue };
                 let mut installed = self.found.get(&id).cloned().unwrap_or_default();
                 installed.refresh(install::read(socket, protocol(family), &name)?);
+                let has_set = |set: &str| installed.content.elements.contains_key(set);
+                let has_flows =
+                    || install::has_elements(protocol(family), &name, FLOWS).unwrap_or(true);
+                if has_set(AWAY) || (has_set(DETOURS) && has_flows()) {
+                    with_detoured_calls.insert(id.clone());
+                }
                 found.insert(id, installed);
             }
         }
         self.found = found;
+        self.with_detoured_calls = with_detoured_calls;
         self.last_read = Some((generation, Instant::now()));
         Ok(())
     }

@@ -129,12 +129,50 @@ impl NftSocket {
         visited.map_err(|error| NftError::NoResponse(Some(error)))
     }
 
+    /// The objects in the first part of a dump. The rest is never read, so the socket is spent.
+    pub fn first_objects(
+        mut self,
+        kind: u16,
+        family: u8,
+        attributes: &Attributes,
+    ) -> Result<Vec<Vec<u8>>, NftError> {
+        let sequence = self.request_dump(kind, family, attributes)?;
+        let mut dump = ListResponse::default();
+        self.read_part(&mut dump, sequence)?;
+        Ok(dump.objects)
+    }
+
     fn dump(
         &mut self,
         kind: u16,
         family: u8,
         attributes: &Attributes,
     ) -> Result<ListResponse, NftError> {
+        let sequence = self.request_dump(kind, family, attributes)?;
+        let mut dump = ListResponse::default();
+        for _ in 0..self.max_list_parts {
+            if self.read_part(&mut dump, sequence)? {
+                return Ok(dump);
+            }
+        }
+        Err(NftError::NoResponse(None))
+    }
+
+    /// Returns true after the last part.
+    fn read_part(&self, dump: &mut ListResponse, sequence: u32) -> Result<bool, NftError> {
+        let mut part = Vec::with_capacity(DUMP_BYTES);
+        receive_into(&self.inner, &mut part)
+            .map_err(|source| NftError::Socket("read a list", source))?;
+        dump.add(&part, sequence)
+    }
+
+    /// Returns the sequence number.
+    fn request_dump(
+        &mut self,
+        kind: u16,
+        family: u8,
+        attributes: &Attributes,
+    ) -> Result<u32, NftError> {
         let mut request = Vec::new();
         let sequence = self.sequence;
         write_message(
@@ -149,16 +187,7 @@ impl NftSocket {
         self.inner
             .send(&request, 0)
             .map_err(|source| NftError::Socket("request a list", source))?;
-        let mut dump = ListResponse::default();
-        for _ in 0..self.max_list_parts {
-            let mut part = Vec::with_capacity(DUMP_BYTES);
-            receive_into(&self.inner, &mut part)
-                .map_err(|source| NftError::Socket("read a list", source))?;
-            if dump.add(&part, sequence)? {
-                return Ok(dump);
-            }
-        }
-        Err(NftError::NoResponse(None))
+        Ok(sequence)
     }
 
     /// Fetches one object and returns its attributes; `None` if it does not exist. The kernel

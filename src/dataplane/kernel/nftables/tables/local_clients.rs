@@ -40,6 +40,17 @@
 //! ```
 //! A socket has the server's own address if it is bound to it, or connected before the server got
 //! the VIP. Its flow is also in `@unswapped`, and its responses get that address back.
+//!
+//! New calls to a service that the machine runs itself, which is in `@own`, take the detour only
+//! while it is also in `@away`. Open calls keep their way. If the director sends such a call back,
+//! the request borrows a source too, and then reaches the server like a local one.
+//!
+//! A standby's IPVS may translate a call to the machine itself, and then keeps the route to the VIP.
+//! The kernel routes again only if a chain of type route has changed the packet.
+//! ```text
+//!     chain return        { oif != "lo" ip daddr @server ip daddr set 0.0.0.0 }  # after IPVS
+//!     chain return-routed { ip daddr 0.0.0.0 ip daddr set 10.0.0.12 }
+//! ```
 
 use crate::kernel::{
     Family,
@@ -47,7 +58,7 @@ use crate::kernel::{
         expr::{
             ACK,
             Expr::{self, Accept, AssignFrom, Delete, Update},
-            Field::{Daddr, Dport, L4Proto, Oif, Saddr, SaddrType, Sport, TcpFlags},
+            Field::{Daddr, Dport, Iif, L4Proto, Oif, Saddr, SaddrType, Sport, TcpFlags},
             LOCAL, LOOPBACK_INDEX, Rule, SYN, SetKey, is_in, is_later_fragment, is_not_in,
         },
         state::{TableId, TablePurpose},
@@ -57,14 +68,17 @@ use crate::kernel::{
 use lvs_model::Protocol::{self, Tcp};
 use std::{
     collections::BTreeMap,
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     time::Duration,
 };
 
 const SERVICES: &str = "services";
 const RELAY: &str = "relay";
-const DETOURS: &str = "detours";
-const FLOWS: &str = "flows";
+pub const DETOURS: &str = "detours";
+const OWN: &str = "own";
+pub const AWAY: &str = "away";
+pub const FLOWS: &str = "flows";
+const SERVER: &str = "server";
 const UNSWAPPED: &str = "unswapped";
 const TO_SERVICE: SetKey = &[Daddr, L4Proto, Dport];
 const SETS: [(&str, SetKey); 3] =
@@ -82,6 +96,8 @@ const REROUTING: ChainHook = ChainHook::route(-312);
 const AFTER_REROUTING: ChainHook = ChainHook::filter(libc::NF_INET_LOCAL_OUT, -311);
 const OUTPUT: ChainHook = ChainHook::filter(libc::NF_INET_LOCAL_OUT, -310);
 const PREROUTING: ChainHook = ChainHook::filter(libc::NF_INET_PRE_ROUTING, -310);
+const TRANSLATED: ChainHook = ChainHook::filter(libc::NF_INET_LOCAL_OUT, -96);
+const AFTER_TRANSLATED: ChainHook = ChainHook::route(-95);
 const AFTER_CONNTRACK: ChainHook = ChainHook::filter(libc::NF_INET_PRE_ROUTING, -90);
 const AFTER_IPVS: ChainHook = ChainHook::filter(libc::NF_INET_LOCAL_IN, 120);
 
@@ -94,6 +110,13 @@ pub struct LocalClients {
     /// For each VIP that another machine forwards: the destination that requests borrow while they
     /// are routed.
     pub detours: BTreeMap<IpAddr, IpAddr>,
+    /// The TCP services among `services` that this machine runs itself, each with whether its new
+    /// calls take the detour.
+    pub own: Vec<(SocketAddr, bool)>,
+    /// The time for which directors remember an idle connection, if it is configured.
+    pub idle_timeout: Option<Duration>,
+    /// The machine lacks a VIP, and is a NAT server of it in its own IPVS table.
+    pub is_nat_server: bool,
 }
 
 impl LocalClients {
@@ -102,20 +125,30 @@ impl LocalClients {
     pub fn table(&self, own: IpAddr) -> (TableId, Table) {
         let id = TableId(TablePurpose::LocalClients(own), Family::from_address(&own));
         let mut table = id.empty_table();
+        if self.is_nat_server {
+            add_return(&mut table, own);
+        }
+        if self.services.is_empty() {
+            return (id, table);
+        }
         table.fill_sets(&SETS, &self.elements());
+        let has_own = !self.own.is_empty();
+        if has_own {
+            table.fill_sets(&[(OWN, TO_SERVICE), (AWAY, TO_SERVICE)], &self.elements());
+        }
         let flows =
             Dynamic { size: Some(MAX_FLOWS), timeout: Some(IDLE_TIMEOUT), ..Dynamic::default() };
         table.dynamic_set(FLOWS, REQUEST, flows);
         table.dynamic_set(UNSWAPPED, REQUEST, flows);
-        table.chain("requests", OUTPUT, requests(own));
+        table.chain("requests", OUTPUT, self.requests(own));
         table.chain("responses", AFTER_IPVS, self.responses(own));
         let mut detours = Vec::from_iter(self.detours.clone());
         detours.sort_by_cached_key(|(vip, _)| vip.to_string());
         if !detours.is_empty() {
-            table.chain("detour", REROUTING, detour(own, &detours));
+            table.chain("detour", REROUTING, self.detour(own, &detours));
             table.chain("detour-end", AFTER_REROUTING, detour_end());
         }
-        match self.relay.map(|borrowed| relay(own, borrowed, &detours)) {
+        match self.relay.map(|borrowed| relay(own, borrowed, &detours, has_own)) {
             Some(rules) if detours.is_empty() => table.chain("relay", PREROUTING, rules),
             // Without IPVS, conntrack keeps the connection, so a firewall admits its responses.
             Some(rules) => table.chain("tracked-relay", AFTER_CONNTRACK, rules),
@@ -132,6 +165,11 @@ impl LocalClients {
         for (&vip, &near) in &self.detours {
             elements.push((DETOURS, vec![vip.into(), near.into()]));
         }
+        for &(vip, is_away) in &self.own {
+            let element = vec![vip.ip().into(), Tcp.into(), vip.port().into()];
+            elements.extend(is_away.then(|| (AWAY, element.clone())));
+            elements.push((OWN, element));
+        }
         elements
     }
 
@@ -143,44 +181,78 @@ impl LocalClients {
             rules.push([end_relay(UNSWAPPED), vec![Daddr.set(own), Accept]].concat());
         }
         rules.extend(self.relay.map(|_| end_relay(FLOWS)));
+        if !self.own.is_empty() {
+            let returned =
+                |flows| vec![is_in(&[Saddr], RELAY), is_in(TO_SERVICE, OWN), is_in(REQUEST, flows)];
+            rules.push([returned(UNSWAPPED), vec![Saddr.set(own), Accept]].concat());
+            rules.push([returned(FLOWS), vec![AssignFrom(Saddr, Daddr)]].concat());
+        }
         rules
     }
-}
 
-fn requests(own: IpAddr) -> Vec<Rule> {
-    let forget = vec![Saddr.is(own), Delete(FLOWS.into(), REQUEST)];
-    let swap = vec![
-        is_in(&[Saddr, L4Proto, Dport], SERVICES),
-        is_in(TO_SERVICE, SERVICES),
-        Update(FLOWS.into(), REQUEST, None),
-        Saddr.set(own),
-        // Keeps a second copy of `forget` from undoing it.
-        Accept,
-    ];
-    vec![skip_unless_loopback(), forget, skip_older(), swap]
-}
-
-fn detour(own: IpAddr, detours: &[(IpAddr, IpAddr)]) -> Vec<Rule> {
-    let from = |source: IpAddr, vip: IpAddr, near: IpAddr, note_source: Expr| {
-        vec![
-            Saddr.is(source),
-            Daddr.is(vip),
+    fn requests(&self, own: IpAddr) -> Vec<Rule> {
+        let forget = vec![Saddr.is(own), Delete(FLOWS.into(), REQUEST)];
+        let swap = vec![
+            is_in(&[Saddr, L4Proto, Dport], SERVICES),
             is_in(TO_SERVICE, SERVICES),
-            Update(FLOWS.into(), REQUEST, None),
-            note_source,
-            Saddr.set(vip),
-            Daddr.set(near),
-        ]
-    };
-    let mut rules = vec![skip_unless_loopback()];
-    for &(vip, near) in detours {
-        rules.push(from(own, vip, near, Update(UNSWAPPED.into(), REQUEST, None)));
+            self.remember(FLOWS),
+            Saddr.set(own),
+            // Keeps a second copy of `forget` from undoing it.
+            Accept,
+        ];
+        [vec![skip_unless_loopback(), forget], self.skip_own(), vec![skip_older(), swap]].concat()
     }
-    rules.push(skip_older());
-    for &(vip, near) in detours {
-        rules.push(from(vip, vip, near, Delete(UNSWAPPED.into(), REQUEST)));
+
+    fn detour(&self, own: IpAddr, detours: &[(IpAddr, IpAddr)]) -> Vec<Rule> {
+        let from = |source: IpAddr, vip: IpAddr, near: IpAddr, note_source: Expr| {
+            vec![
+                Saddr.is(source),
+                Daddr.is(vip),
+                is_in(TO_SERVICE, SERVICES),
+                self.remember(FLOWS),
+                note_source,
+                Saddr.set(vip),
+                Daddr.set(near),
+            ]
+        };
+        let mut rules = [vec![skip_unless_loopback()], self.skip_own()].concat();
+        for &(vip, near) in detours {
+            rules.push(from(own, vip, near, self.remember(UNSWAPPED)));
+        }
+        rules.push(skip_older());
+        for &(vip, near) in detours {
+            rules.push(from(vip, vip, near, Delete(UNSWAPPED.into(), REQUEST)));
+        }
+        rules
     }
-    rules
+
+    /// Lets the calls stay that this machine serves itself: new ones while it is in rotation, and
+    /// open ones that began so.
+    fn skip_own(&self) -> Vec<Rule> {
+        let new = vec![
+            L4Proto.is(Tcp),
+            TcpFlags.masked_is(SYN | ACK, SYN),
+            is_in(TO_SERVICE, OWN),
+            is_not_in(TO_SERVICE, AWAY),
+            Delete(FLOWS.into(), REQUEST),
+            Accept,
+        ];
+        let open = [vec![is_in(TO_SERVICE, OWN)], skip_older()].concat();
+        if self.own.is_empty() { Vec::new() } else { vec![new, open] }
+    }
+
+    fn remember(&self, flows: &str) -> Expr {
+        Update(flows.into(), REQUEST, self.idle_timeout.filter(|time| *time > IDLE_TIMEOUT))
+    }
+}
+
+fn add_return(table: &mut Table, own: IpAddr) {
+    let none: IpAddr =
+        if own.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    table.fill_sets(&[(SERVER, &[Daddr])], &[(SERVER, vec![own.into()])]);
+    let hide = vec![Oif.is_not(LOOPBACK_INDEX), is_in(&[Daddr], SERVER), Daddr.set(none)];
+    table.chain("return", TRANSLATED, vec![hide]);
+    table.chain("return-routed", AFTER_TRANSLATED, vec![vec![Daddr.is(none), Daddr.set(own)]]);
 }
 
 /// `oif` stays `lo` for the rest of the hook.
@@ -190,12 +262,23 @@ fn detour_end() -> Vec<Rule> {
     vec![skip_unless_loopback(), end]
 }
 
-fn relay(own: IpAddr, borrowed: IpAddr, detours: &[(IpAddr, IpAddr)]) -> Vec<Rule> {
-    let mut rules = vec![vec![Daddr.is_not(own), Accept]];
+fn relay(own: IpAddr, borrowed: IpAddr, detours: &[(IpAddr, IpAddr)], has_own: bool) -> Vec<Rule> {
+    let mut rules = Vec::new();
+    if has_own {
+        rules.push(vec![
+            Saddr.is(own),
+            Iif.is_not(LOOPBACK_INDEX),
+            is_in(TO_SERVICE, OWN),
+            is_in(REQUEST, FLOWS),
+            Saddr.set(borrowed),
+        ]);
+    }
+    rules.push(vec![Daddr.is_not(own), Accept]);
     // A client that connected before the VIP came may be waiting, and send nothing.
     for (vip, _) in detours {
         rules.push(vec![
             Saddr.is(*vip),
+            Iif.is_not(LOOPBACK_INDEX),
             is_in(&[Saddr, L4Proto, Sport], SERVICES),
             is_not_in(RESPONSE, FLOWS),
             Update(FLOWS.into(), RESPONSE, None),

@@ -115,10 +115,17 @@ impl Variant {
 
     fn local_clients(self) -> Table {
         let clients = LocalClients {
+            is_nat_server: self.bits & 0b11 == 0b01,
             services: vec![(Udp, self.endpoint(9, 53)), (Tcp, self.endpoint(100, 80))],
             relay: self.with(0, Some(self.host(21))),
             detours: self
                 .with(1, [9, 10, 100].map(|vip| (self.host(vip), self.host(vip ^ 1))).into()),
+            own: if self.bits & 0b111 == 0b111 {
+                vec![(self.endpoint(100, 80), self.bits & 8 == 0)]
+            } else {
+                Vec::new()
+            },
+            idle_timeout: self.with(2, Some(std::time::Duration::from_hours(2))),
         };
         clients.table(self.host(11)).1
     }

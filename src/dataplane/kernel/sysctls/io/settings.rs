@@ -14,9 +14,11 @@ use crate::kernel::{
         tunnels::{gue_ports, link_state, set_gue_port, set_link, set_own_tunnel},
         vrf::{set_vrf_networks, vrf_networks, vrf_tables},
     },
+    routes::io::refused_calls::{refused_calls, set_refused_calls},
     sysctls::settings::{
         ALL_RP_FILTER, ARP_SILENCE, GUE_PORTS, IPVS_SYSCTLS, IPVS_TIMEOUTS, LINKS, LOCAL_PORTS,
-        NOT_TAKEN, OwnTunnel, RESCHEDULING, SYNC_DAEMONS, TAKEN, UP, arp_ignore_name,
+        NOT_TAKEN, OwnTunnel, REFUSED_CALLS, RESCHEDULING, SYNC_DAEMONS, TAKEN, UP,
+        arp_ignore_name,
         director::{VRF_NETWORKS, VRF_TABLES},
         forwarding::{FORWARDING, loose_rp_filter},
         is_equivalent,
@@ -238,7 +240,10 @@ impl Settings {
     /// changed it since. Records up to 0.4.0 also name nftables tables, which are just forgotten.
     pub async fn restore(&self, name: &str) -> Result<(), DataPlaneError> {
         // These policy rules are the agent's alone.
-        let is_removed = matches!(SettingKind::from_name(name), SettingKind::VrfNetworks(_));
+        let is_removed = matches!(
+            SettingKind::from_name(name),
+            SettingKind::VrfNetworks(_) | SettingKind::RefusedCalls
+        );
         if is_removed {
             self.write(name, "").await?;
         }
@@ -339,6 +344,9 @@ impl Settings {
                 let networks = networks.map_err(DataPlaneError::Addresses)?;
                 Ok(Some(networks.as_ref().map_or_else(|| "incomplete".to_owned(), joined)))
             }
+            SettingKind::RefusedCalls => {
+                Ok(Some(joined(&refused_calls().map_err(DataPlaneError::Addresses)?)))
+            }
             SettingKind::Timeout(nth) => {
                 let timeouts = Ipvs::default().timeouts().await?;
                 Ok(timeouts.map(|timeouts| {
@@ -394,6 +402,10 @@ impl Settings {
                 set_vrf_networks(&self.addresses, family, &networks)
                     .await
                     .map_err(DataPlaneError::Addresses)
+            }
+            SettingKind::RefusedCalls => {
+                let ports = values(value, "invalid address or port")?;
+                set_refused_calls(&self.addresses, &ports).await.map_err(DataPlaneError::Addresses)
             }
             SettingKind::Timeout(nth) => {
                 let seconds =
@@ -599,6 +611,7 @@ enum SettingKind<'a> {
     OwnTunnel(OwnTunnel, IpAddr),
     GuePort(Family, u16),
     VrfNetworks(Family),
+    RefusedCalls,
     /// An index into [`TIMEOUTS`].
     Timeout(usize),
     /// One of [`SYNC_DAEMONS`].
@@ -619,6 +632,9 @@ impl<'a> SettingKind<'a> {
         let timeout = || {
             TIMEOUTS.iter().position(|timeout| name.strip_prefix(IPVS_TIMEOUTS) == Some(timeout))
         };
+        if name == REFUSED_CALLS {
+            return SettingKind::RefusedCalls;
+        }
         if let Some(link) = name.strip_prefix(LINKS) {
             return SettingKind::Link(link);
         }

@@ -4,6 +4,7 @@ use super::*;
 use crate::kernel::sysctls::settings::expire_templates;
 use lvs_model::{
     Floor, MaintenanceChange, Persistence, Ports, Protocol, Scheduler, SchedulerFlags,
+    primary::{RoleOf, RoleRecords},
     state::{
         FailureKind::{self, Hung, Silent, Slow, Standby, Stopped, Unhealthy, Unready},
         Target, VerdictReason,
@@ -21,6 +22,7 @@ struct Pool {
     state: ClusterState,
     reported: DynamicWeights,
     own: BTreeMap<Target, Observation>,
+    primaries: RoleRecords,
     cache: ServiceCache,
     second: u64,
 }
@@ -37,6 +39,7 @@ impl Pool {
             state,
             reported: DynamicWeights::new(),
             own: BTreeMap::new(),
+            primaries: RoleRecords::new(),
             cache: ServiceCache::default(),
             second: 1000,
         };
@@ -80,7 +83,8 @@ impl Pool {
         let state = Arc::new(self.state.clone());
         let weights = Arc::new(self.reported.clone());
         let own = Arc::new(self.own.clone());
-        let inputs = ReconcileInputs { state, weights, own, ..director() };
+        let primaries = Arc::new(self.primaries.clone());
+        let inputs = ReconcileInputs { state, weights, own, primaries, ..director() };
         let now = BootInstant::from_boot(Duration::from_secs(self.second));
         self.cache.desired(&inputs, &KernelState::default(), &SlowStart::default(), now)
     }
@@ -477,4 +481,30 @@ fn assert_udp_flows_sit_out_only_a_pause(change: fn(&mut Service)) {
         pool.own.clear();
         assert_eq!(weights(&mut pool), [22, 23]);
     }
+}
+
+#[test]
+fn failing_open_recalls_no_server_that_answered_wrongly_beside_a_passing_one() {
+    let recalled = |kind, seconds, never_up| {
+        let mut pool = Pool::new(|_| {});
+        pool.fail(&[("r2", kind), ("r3", kind)]);
+        for server in ["r2", "r3"] {
+            pool.state.verdicts.get_mut(&target(server)).unwrap().1.never_up = never_up;
+        }
+        pool.after(seconds).fail(&[("r1", Unhealthy)]).active()
+    };
+    assert_eq!(recalled(Unhealthy, 61, false), [21], "for a minute");
+    assert_eq!(recalled(Unhealthy, 5, true), [21], "ever since they were added");
+    assert_eq!(recalled(Unhealthy, 59, false), [21, 22, 23], "the check breaks on all");
+    assert_eq!(recalled(Slow, 600, false), [21, 22, 23], "slow servers");
+}
+
+#[test]
+fn only_the_known_primary_keeps_its_clients_while_no_role_check_gets_an_answer() {
+    let mut pool = Pool::new(with_role);
+    pool.fail(&[("r1", Hung), ("r2", Hung), ("r3", Hung)]);
+    assert_eq!(pool.active(), [0; 0]);
+    let role = RoleOf::Service { name: name("http"), is_ipv4: true };
+    pool.primaries.entry(role).or_default().hand_over("192.0.2.22", &[], true);
+    assert_eq!(pool.active(), [22]);
 }

@@ -31,6 +31,7 @@ pub(super) struct Hop<'a> {
     /// The `Host` header.
     pub(super) host: String,
     pub(super) request: Cow<'a, HttpRequest>,
+    pub(super) selects_role: bool,
     /// The check's TLS settings, for a later HTTPS hop.
     settings: Option<&'a TlsCheck>,
 }
@@ -54,6 +55,7 @@ impl<'a> Hop<'a> {
             tls: settings.map(Cow::Borrowed),
             host,
             request: Cow::Borrowed(request),
+            selects_role: false,
             settings,
         }
     }
@@ -139,7 +141,7 @@ impl<'a> Hop<'a> {
         tls.server_name = tls.server_name.filter(|_| is_same_name);
         path.clone_into(&mut request.path);
         let tls = is_tls.then_some(Cow::Owned(tls));
-        Ok(Self { address, tls, host, request: Cow::Owned(request), settings: self.settings })
+        Ok(Self { address, tls, host, request: Cow::Owned(request), ..self })
     }
 }
 

@@ -7,7 +7,7 @@ use super::{
     head::{Head, HeadError, HeadParser},
     headers,
     hop::Hop,
-    outcome,
+    outcome, patroni,
 };
 use crate::probes::{
     io::{
@@ -31,7 +31,7 @@ pub(super) async fn exchange(
     hop: &Hop<'_>,
 ) -> Result<HttpOutcome, ProbeError> {
     let request = &*hop.request;
-    let mut buffer = Vec::with_capacity(READ_BYTES);
+    let mut buffer = Vec::new();
     let requesting = async {
         stream
             .write_all(&message(version, hop))
@@ -49,26 +49,48 @@ pub(super) async fn exchange(
         }
     };
     let (Head { status, location, framing }, first) = deadline.run("request", requesting).await?;
-    let outcome = outcome(status, location.as_deref(), request)?;
-    let mut framing = if request.method == "HEAD" { Framing::Length(0) } else { framing };
-    let mut check = outcome.body_check(request);
-    let reading = async {
-        let mut bytes = &first;
-        loop {
-            framing
-                .feed(bytes, |part| check.feed(part))
-                .map_err(|bad| ProbeError::failed(bad.to_string()))?;
-            if framing.is_complete() || !check.wants_more() {
-                return Ok(());
-            }
-            if !read(stream, &mut buffer).await? {
-                return if framing.may_end() { Ok(()) } else { Err(ProbeError::closed(TRUNCATED)) };
-            }
-            bytes = &buffer;
+    let framing = if request.method == "HEAD" { Framing::Length(0) } else { framing };
+    let outcome = match outcome(status, location.as_deref(), request) {
+        Err(denial) if hop.selects_role && status == patroni::STATUS => {
+            let mut body = Vec::new();
+            let collect = |part: &[u8]| {
+                body.extend_from_slice(part);
+                body.len() < patroni::MAX_BYTES
+            };
+            // The status stands without its body.
+            let _ = deadline.wait(read_body(stream, framing, first, collect)).await;
+            return Err(patroni::fault(&body).unwrap_or(denial));
         }
+        outcome => outcome?,
     };
-    deadline.run("response body", reading).await?;
+    let mut check = outcome.body_check(request);
+    let feed = |part: &[u8]| {
+        check.feed(part);
+        check.wants_more()
+    };
+    deadline.run("response body", read_body(stream, framing, first, feed)).await?;
     check.finish().map(|()| outcome)
+}
+
+/// Passes the body to `take`, until that returns false. `buffer` has its first bytes.
+async fn read_body(
+    stream: &mut (impl AsyncRead + Unpin),
+    mut framing: Framing,
+    mut buffer: Vec<u8>,
+    mut take: impl FnMut(&[u8]) -> bool,
+) -> Result<(), ProbeError> {
+    let mut wants_more = true;
+    loop {
+        framing
+            .feed(&buffer, |part| wants_more = take(part))
+            .map_err(|bad| ProbeError::failed(bad.to_string()))?;
+        if framing.is_complete() || !wants_more {
+            return Ok(());
+        }
+        if !read(stream, &mut buffer).await? {
+            return if framing.may_end() { Ok(()) } else { Err(ProbeError::closed(TRUNCATED)) };
+        }
+    }
 }
 
 fn message(version: HttpVersion, hop: &Hop<'_>) -> Vec<u8> {
@@ -101,6 +123,7 @@ async fn read(
     buffer: &mut Vec<u8>,
 ) -> Result<bool, ProbeError> {
     buffer.clear();
+    buffer.reserve(READ_BYTES);
     match stream.read_buf(buffer).await {
         Ok(count) => Ok(count > 0),
         // Many servers close without close_notify. The framing shows whether the response is
