@@ -19,19 +19,21 @@ use crate::{
     },
     failure::FailureResponse,
     handler::{Api, ChangeLock, LargeJson, json_response, run_blocking},
-    limits::MAX_REQUEST_BYTES,
+    limits::{MAX_REQUEST_BYTES, READ_DEADLINE},
     openapi::{self, Operation},
     readers::Readers,
     route::ApiRoute,
 };
 use axum::{
     Extension, Router,
+    body::HttpBody,
     extract::{DefaultBodyLimit, Request},
     http::{Method, StatusCode},
     middleware::{Next, from_fn, from_fn_with_state},
     response::{IntoResponse, Response},
 };
 use config::RulesAdmin;
+use http_body_util::BodyExt;
 use lifecycle::LifecycleAdmin;
 use lvs_model::config::Share;
 use machines::MachinesAdmin;
@@ -39,6 +41,7 @@ use members::MembersAdmin;
 use security::SecurityAdmin;
 use servers::ServersAdmin;
 use std::sync::Arc;
+use tokio::time::timeout;
 use vips::VipsAdmin;
 
 /// The agent, as seen by the admin API.
@@ -111,6 +114,19 @@ pub(crate) fn router(admin: &Arc<dyn Admin>) -> Router {
         .layer(Extension(Arc::new(Readers::default())))
 }
 
+/// Refuses a body by its declared length, without buffering any of it.
+async fn limit_length(request: Request, next: Next) -> Response {
+    if request.body().size_hint().lower() > MAX_REQUEST_BYTES as u64 {
+        // A client that cannot finish its request would not see the response.
+        let mut body = request.into_body();
+        let discard = async move { while let Some(Ok(_)) = body.frame().await {} };
+        tokio::spawn(timeout(READ_DEADLINE, discard));
+        let message = format!("the request is longer than {MAX_REQUEST_BYTES} bytes");
+        return FailureResponse::new(StatusCode::PAYLOAD_TOO_LARGE, message).into_response();
+    }
+    next.run(request).await
+}
+
 /// Passes the authorised requests of read-only clients through [`Readers`].
 async fn limit_readers(
     Extension(admin): Extension<Arc<dyn Admin>>,
@@ -161,7 +177,10 @@ impl ApiTopic {
             let check = from_fn_with_state(operation.access, authorise);
             router = router.route(
                 operation.path,
-                handler.route_layer(from_fn(limit_readers)).route_layer(check),
+                handler
+                    .route_layer(from_fn(limit_readers))
+                    .route_layer(from_fn(limit_length))
+                    .route_layer(check),
             );
             operations.push(operation);
         }

@@ -9,6 +9,9 @@ use axum::{
 };
 use lvs_model::config::Problems;
 
+/// An error may quote a name or a value of any length.
+const MAX_LINE_BYTES: usize = 16 << 10;
+
 #[derive(Debug)]
 pub(super) struct FailureResponse {
     pub(super) code: StatusCode,
@@ -78,7 +81,18 @@ impl From<PathRejection> for FailureResponse {
 }
 
 impl IntoResponse for FailureResponse {
-    fn into_response(self) -> Response {
+    fn into_response(mut self) -> Response {
+        shorten(&mut self.body.error);
+        self.body.details.iter_mut().for_each(shorten);
         (self.code, Json(self.body)).into_response()
+    }
+}
+
+/// Drops the middle of an overlong line, since its end has the next step.
+fn shorten(line: &mut String) {
+    if line.len() > MAX_LINE_BYTES {
+        let start = line.floor_char_boundary(MAX_LINE_BYTES / 2);
+        let end = line.ceil_char_boundary(line.len() - MAX_LINE_BYTES / 2);
+        line.replace_range(start..end, "…");
     }
 }

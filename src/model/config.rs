@@ -26,8 +26,8 @@ pub use budget::{Budget, Share};
 pub use document::{closest, decode_file};
 pub use files::Files;
 pub use io::{
-    ADDRESS_FILE, LoadError, default_node_name, load_agent, parse_agent, read_agent, read_bytes,
-    read_text,
+    ADDRESS_FILE, LoadError, default_node_name, load_agent, parse_agent, read_agent,
+    read_agent_from, read_bytes, read_text,
 };
 pub use pitfalls::pitfalls;
 pub use problem::{FileProblem, Problems};

@@ -80,6 +80,25 @@ async fn raw(socket: &Path, request: &str) -> String {
 }
 
 #[tokio::test(start_paused = true)]
+async fn oversized_request_is_refused_unread_and_not_echoed() {
+    let dir = SocketDir::new("oversized");
+    let (_client, _shutdown, _server) = start(&dir, &Arc::new(Fake::default()));
+    let post = |length: usize, body: &str| {
+        format!(
+            "POST /v1/maintenance HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\n\
+             Content-Length: {length}\r\n\r\n{body}"
+        )
+    };
+    let mut stream = UnixStream::connect(dir.socket()).await.unwrap();
+    stream.write_all(post(MAX_REQUEST_BYTES + 1, "").as_bytes()).await.unwrap();
+    let mut status = [0; 12];
+    stream.read_exact(&mut status).await.unwrap();
+    assert_eq!(&status, b"HTTP/1.1 413");
+    let body = format!(r#"{{"server": "{}", "change": "drain"}}"#, "x".repeat(100_000));
+    assert!(raw(&dir.socket(), &post(body.len(), &body)).await.len() < 20_000);
+}
+
+#[tokio::test(start_paused = true)]
 async fn plan_apply_and_export_round_trip() {
     let dir = SocketDir::new("apply");
     let fake = Arc::new(Fake::default());

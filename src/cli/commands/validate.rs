@@ -18,6 +18,7 @@ use lvs_model::{
     Fault,
     config::{
         AgentConfig, Files, LoadError, cluster, decode_file, load_agent, mysql_port, parse_agent,
+        read_agent_from,
     },
     state::{RuleSet, removals},
 };
@@ -35,8 +36,11 @@ pub(super) fn run(args: &Args, opts: &ValidateArgs) -> Result<Exit, CommandFailu
             return validate_cluster(ClusterFiles::read(paths)?.joined(), opts.prune, opts.json);
         }
     };
-    let (name, bytes) = input_file(path)?;
+    let (name, mut bytes) = input_file(path)?;
     let format = detect_format(&name, &decode(&bytes).content);
+    if format == Format::AgentFile {
+        bytes = read_agent_from(Path::new(&name), Ok(bytes.as_slice()))?;
+    }
     let text = decode_file(&name, bytes, format)?;
     match format {
         Format::AgentFile => {
@@ -132,4 +136,23 @@ fn validate_cluster(files: Files, prune: bool, is_json: bool) -> Result<Exit, Co
 
 fn plural(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::CliCommand;
+    use clap::Parser;
+
+    #[test]
+    fn agent_file_has_the_agents_size_limit() {
+        let dir = lvs_base::io::scratch::Scratch::new();
+        let path = dir.path().join("agent.toml");
+        let comments = "# a generated comment\n".repeat(48_000);
+        std::fs::write(&path, format!("roles = ['director']\naddress = '192.0.2.1'\n{comments}"))
+            .unwrap();
+        let args = Args::parse_from(["lvs-agent", "validate", path.to_str().unwrap()]);
+        let CliCommand::Validate(options) = &args.command else { panic!() };
+        assert!(run(&args, options).is_err_and(|failure| failure.exit == Exit::Invalid));
+    }
 }

@@ -73,7 +73,15 @@ pub fn load_agent(path: &Path) -> Result<AgentConfig, LoadError> {
 /// # Errors
 /// The file is missing or unreadable.
 pub fn read_agent(path: &Path) -> Result<Vec<u8>, LoadError> {
-    File::open(path).and_then(|file| read_bytes(file, MAX_AGENT_FILE_BYTES)).map_err(|source| {
+    read_agent_from(path, File::open(path))
+}
+
+/// Like [`read_agent`], for a file that is already open or in memory.
+///
+/// # Errors
+/// The file is missing, unreadable or too long.
+pub fn read_agent_from(path: &Path, file: io::Result<impl Read>) -> Result<Vec<u8>, LoadError> {
+    file.and_then(|file| read_bytes(file, MAX_AGENT_FILE_BYTES)).map_err(|source| {
         match source.kind() {
             io::ErrorKind::NotFound => LoadError::Missing { path: path.to_owned() },
             _ => LoadError::Read { path: path.to_owned(), source },
