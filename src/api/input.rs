@@ -28,6 +28,7 @@ pub struct ClusterFiles {
 impl ClusterFiles {
     /// Reads files, folders and `-` for stdin.
     pub fn read(paths: &[PathBuf]) -> Result<Self, InputError> {
+        let is_one_of_many = paths.len() > 1 || paths.iter().any(|path| path.is_dir());
         let paths =
             paths.iter().map(|path| files_in(path)).collect::<Result<Vec<_>, _>>()?.concat();
         let mut files = Vec::new();
@@ -35,6 +36,12 @@ impl ClusterFiles {
         for path in &paths {
             let (name, content) = input_file(path)?;
             let text = decode_file(&name, content, Format::ClusterFile)?;
+            // A power loss or a full disk leaves such a file, whose services would be removed.
+            if is_one_of_many && text.trim().is_empty() {
+                return Err(invalid(format!(
+                    "{name} is empty: restore it, or delete it if it is no longer needed"
+                )));
+            }
             bytes += text.len();
             if paths.len() > 1 && bytes > MAX_FILE_BYTES {
                 return Err(invalid(format!(
@@ -125,5 +132,9 @@ mod tests {
         let files = read().unwrap();
         let more: Vec<&str> = files.more_files.iter().map(|file| file.text.as_str()).collect();
         assert_eq!((files.text.as_str(), more), ("# a.toml", vec!["# b.toml"]));
+        for empty in ["", " \n"] {
+            fs::write(folder.join("b.toml"), empty).unwrap();
+            assert!(read().is_err_and(|failure| failure.to_string().contains("b.toml is empty")));
+        }
     }
 }
