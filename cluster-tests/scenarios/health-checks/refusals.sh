@@ -77,6 +77,14 @@ mark
 on r2 nft "table ip guard { chain output { type filter hook output priority 0; udp dport 9 drop; }; }"
 expect "a firewall that drops the renewals is logged" wait_until 8 logged 'WARN.*withhold_refusals.*port 9' r2
 on r2 nft delete table ip guard
+on r1 nft "table ip6 guard { chain output { type filter hook output priority 0; udp dport 9 drop; }; }"
+wait_until 8 logged 'WARN.*withhold_refusals.*port 9' r1 && sleep 5
+on c ip route add "$VIP" via "$(address r1)"
+crash-web r1
+expect_ge ipv4_withheld_without_ipv6_ms "$(refusal_ms c "$VIP")" 1000
+on c ip route del "$VIP"
+on r1 nft delete table ip6 guard
+recover r1
 on r1 nft flush ruleset
 expect "the table is back after a flush" wait_until 2 has_table r1
 setting r1 'withhold_refusals = false'

@@ -43,8 +43,8 @@ impl RefusalsTask {
                      table for `withhold_refusals` cannot be installed or renewed"
                 );
             }
-            let delay =
-                if failures < QUICK_ATTEMPTS { REFUSAL_RENEWAL_INTERVAL } else { RETRY_DELAY };
+            let is_worth_renewing = failures < QUICK_ATTEMPTS || tables.is_armed();
+            let delay = if is_worth_renewing { REFUSAL_RENEWAL_INTERVAL } else { RETRY_DELAY };
             // All arms are cancel-safe: each pass reads every input again.
             tokio::select! {
                 () = shutdown.cancelled() => break,

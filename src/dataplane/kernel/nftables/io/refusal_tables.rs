@@ -26,11 +26,14 @@ pub struct RefusalTables {
     installed: BTreeMap<Family, Installed>,
     /// The ruleset generation and the refusals of the last successful comparison.
     confirmed: Option<(Option<u32>, Arc<Refusals>)>,
+    is_armed: bool,
 }
 
 impl RefusalTables {
     /// Puts `wanted` in force for a few seconds. Commits a transaction only if a table differs.
+    /// The failure of one address family does not keep the other from being renewed.
     pub fn renew(&mut self, wanted: &Arc<Refusals>) -> Result<(), NftError> {
+        self.is_armed = false;
         let families: BTreeSet<Family> =
             wanted.addresses.iter().map(Family::from_address).collect();
         if families.is_empty() && !is_nfnetlink_loaded() {
@@ -38,26 +41,41 @@ impl RefusalTables {
         }
         let socket = &mut NftSocket::open()?;
         let current = Some((install::generation(socket)?, wanted.clone()));
+        let mut result = Ok(());
         if self.confirmed.take() != current {
             for family in Family::ALL {
-                let table = Arc::new(table(family, wanted));
-                let installed = self.installed.entry(family).or_default();
-                installed.refresh(install::read(socket, protocol(family), TABLE)?);
-                if families.contains(&family) && !installed.matches(&table) {
-                    *installed = install::write(&table)?;
-                } else if !families.contains(&family) && !installed.content.rules.is_empty() {
-                    install::remove(protocol(family), TABLE)?;
-                }
+                result =
+                    result.and(self.install(socket, family, families.contains(&family), wanted));
             }
         }
-        self.confirmed = current;
+        self.confirmed = current.filter(|_| result.is_ok());
         for family in families {
-            // The table drops the datagram, which the kernel reports as an error.
-            send_renewal(family).ok();
-            if !is_renewed(socket, family)? {
-                let why = io::Error::other("let the firewall accept UDP to port 9 on `lo`");
-                return Err(NftError::Socket("deliver a renewal", why));
-            }
+            let renewed = renew_family(socket, family);
+            self.is_armed |= renewed.is_ok();
+            result = result.and(renewed);
+        }
+        result
+    }
+
+    /// True if the last call has renewed a table, which then needs the next call in time.
+    pub fn is_armed(&self) -> bool {
+        self.is_armed
+    }
+
+    fn install(
+        &mut self,
+        socket: &mut NftSocket,
+        family: Family,
+        is_needed: bool,
+        wanted: &Refusals,
+    ) -> Result<(), NftError> {
+        let table = Arc::new(table(family, wanted));
+        let installed = self.installed.entry(family).or_default();
+        installed.refresh(install::read(socket, protocol(family), TABLE)?);
+        if is_needed && !installed.matches(&table) {
+            *installed = install::write(&table)?;
+        } else if !is_needed && !installed.content.rules.is_empty() {
+            install::remove(protocol(family), TABLE)?;
         }
         Ok(())
     }
@@ -66,6 +84,16 @@ impl RefusalTables {
     pub fn remove() -> Result<(), NftError> {
         Self::default().renew(&Arc::default())
     }
+}
+
+fn renew_family(socket: &mut NftSocket, family: Family) -> Result<(), NftError> {
+    // The table drops the datagram, which the kernel reports as an error.
+    send_renewal(family).ok();
+    if is_renewed(socket, family)? {
+        return Ok(());
+    }
+    let why = io::Error::other("let the firewall accept UDP to port 9 on `lo`");
+    Err(NftError::Socket("deliver a renewal", why))
 }
 
 /// A firewall may drop the datagram before it reaches the table, with the same error.
