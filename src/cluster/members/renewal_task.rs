@@ -303,7 +303,11 @@ impl Renewal {
                 Ok(None) => {
                     errors.extend(self.fetch_authority(*fingerprint, certificate).await.err())
                 }
-                Err(error) => errors.push(with_sources(&error)),
+                Err(error) => {
+                    let is_repaired = matches!(error, files::FileError::Damaged { .. })
+                        && self.fetch_authority(*fingerprint, certificate).await.is_ok();
+                    errors.extend((!is_repaired).then(|| with_sources(&error)));
+                }
             }
         }
         errors

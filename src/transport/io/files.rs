@@ -58,21 +58,12 @@ const MEMBER_FILES: [&str; 6] =
 const SESSION: &str = "session-";
 const SESSIONS: [&str; 2] = ["gossip", "guard"];
 
-const KEY_HINT: &str = "restore it from a backup; or stop the agent, move that file, node.crt, \
-                        identity.json and raft.redb out of the data directory, start the agent, \
-                        and run `lvs-agent join SEED --token T` with a token for all of the \
-                        node's roles";
-const CERTIFICATE_HINT: &str =
-    "remove it and restart lvs-agent, which then requests a new certificate";
-const TRUSTED_HINT: &str = "remove it and restart lvs-agent, which restores the CAs from the \
-                            cluster state; if that fails, run `lvs-agent join SEED --token \
-                            TOKEN`";
-const ADOPTED_HINT: &str = "remove it; if `lvs-agent status` then reports that no member trusts \
-                            this node, run `lvs-agent join SEED --token TOKEN` again";
-const AUTHORITY_HINT: &str = "remove it and restart lvs-agent, which fetches it from another \
-                              director; if no director has it, run `lvs-agent ca rotate`";
-const SESSION_HINT: &str =
-    "check this machine's clock, then remove the file; numbering resumes from the current time";
+const KEY_HINT: &str = "stop the agent, move that file, node.crt, identity.json and raft.redb out \
+                        of the data directory, start the agent, and run `lvs-agent join SEED \
+                        --token T` with a token for all of the node's roles, or `lvs-agent recover \
+                        --from BACKUP` if there is no other director";
+const AUTHORITY_HINT: &str = "the agent fetches it from another director; if none has it, remove \
+                              it and run `lvs-agent ca rotate`";
 
 /// Errors accessing a file in the data directory.
 #[derive(Debug, thiserror::Error)]
@@ -146,7 +137,7 @@ pub fn node_key(data_dir: &Path) -> Result<NodeKey, FileError> {
 
 /// Loads the node's certificate chain (DER, leaf first), if it has one.
 pub fn certificate(data_dir: &Path) -> Result<Option<Vec<Vec<u8>>>, FileError> {
-    certificates(&data_dir.join(CERTIFICATE), CERTIFICATE_HINT)
+    certificates(&data_dir.join(CERTIFICATE))
 }
 
 /// Stores the node's certificate chain.
@@ -156,7 +147,7 @@ pub fn save_certificate(data_dir: &Path, chain: &[Vec<u8>]) -> Result<(), FileEr
 
 /// Loads the trusted CAs (DER). Empty if none are stored.
 pub fn trusted(data_dir: &Path) -> Result<Vec<Vec<u8>>, FileError> {
-    Ok(certificates(&data_dir.join(TRUSTED), TRUSTED_HINT)?.unwrap_or_default())
+    Ok(certificates(&data_dir.join(TRUSTED))?.unwrap_or_default())
 }
 
 /// Stores the trusted CAs.
@@ -167,7 +158,7 @@ pub fn save_trusted(data_dir: &Path, authorities: &[Vec<u8>]) -> Result<(), File
 /// Loads the CAs (DER) that were adopted through a join token and are not yet in the local
 /// replicated state.
 pub fn adopted_authorities(data_dir: &Path) -> Result<Vec<Vec<u8>>, FileError> {
-    Ok(certificates(&data_dir.join(ADOPTED), ADOPTED_HINT)?.unwrap_or_default())
+    Ok(certificates(&data_dir.join(ADOPTED))?.unwrap_or_default())
 }
 
 /// Stores the adopted CAs.
@@ -177,7 +168,6 @@ pub fn save_adopted_authorities(data_dir: &Path, authorities: &[Vec<u8>]) -> Res
 
 fn save_authorities(path: &Path, authorities: &[Vec<u8>]) -> Result<(), FileError> {
     match authorities {
-        // An empty file would be reported as damaged.
         [] => durable::remove(path)?,
         _ => durable::write(path, &pem::encode(pem::CERTIFICATE, authorities))?,
     }
@@ -239,29 +229,17 @@ pub fn credential_files(data_dir: &Path) -> Result<Vec<String>, FileError> {
 
 /// Returns a session number higher than all previous ones and than `unix_ms`. `process` is
 /// `gossip` or `guard`. The number is on disk before this returns, so it is never reused. If the
-/// disk takes no write at all, a clock that is past the stored number ensures the same.
+/// disk takes no write at all, a clock that is past the stored number ensures the same. So does the
+/// clock alone if the file is missing or damaged.
 ///
 /// # Errors
-/// [`FileError`] if the previous number cannot be read, since a higher one cannot be guaranteed.
+/// [`FileError::Io`].
 pub fn next_session(data_dir: &Path, process: &str, unix_ms: u64) -> Result<u64, FileError> {
     let path = data_dir.join(format!("{SESSION}{process}"));
-    let damaged = |why: &str| FileError::Damaged {
-        path: path.clone(),
-        why: why.to_owned(),
-        hint: SESSION_HINT,
-    };
-    let last = match store::read(&path)? {
-        Some(bytes) => {
-            let text = std::str::from_utf8(&bytes).ok().and_then(|text| text.strip_suffix('\n'));
-            text.and_then(|text| text.parse().ok())
-                .ok_or_else(|| damaged("it does not contain a number"))?
-        }
-        None => 0,
-    };
-    let next = unix_ms
-        .max(last)
-        .checked_add(1)
-        .ok_or_else(|| damaged("the number cannot be incremented"))?;
+    let number = |bytes: &[u8]| std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?.parse().ok();
+    let stored = store::read(&path)?.and_then(|bytes| number(&bytes));
+    let last = stored.filter(|last| *last < u64::MAX).unwrap_or(0);
+    let next = unix_ms.max(last).saturating_add(1);
     let text = format!("{next}\n").into_bytes();
     match durable::write(&path, &text) {
         Ok(()) => Ok(next),
@@ -319,16 +297,11 @@ fn is_authority_file(name: &OsStr) -> bool {
     name.to_str().is_some_and(|name| name.starts_with("ca-") && name.ends_with(".key"))
 }
 
-fn certificates(path: &Path, hint: &'static str) -> Result<Option<Vec<Vec<u8>>>, FileError> {
-    let Some(text) = store::read(path)? else { return Ok(None) };
-    match pem::certificates(&text) {
-        Some(found) if !found.is_empty() => Ok(Some(found)),
-        _ => Err(FileError::Damaged {
-            path: path.to_owned(),
-            why: "it contains no PEM certificates".to_owned(),
-            hint,
-        }),
-    }
+/// A damaged file counts as missing: the agent then renews its certificate, and takes the CAs from
+/// the replicated state.
+fn certificates(path: &Path) -> Result<Option<Vec<Vec<u8>>>, FileError> {
+    let found = store::read(path)?.and_then(|text| pem::certificates(&text));
+    Ok(found.filter(|found| !found.is_empty()))
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use lvs_cluster::{
     raft::{RaftStartError, StoreError},
 };
 use lvs_model::config::AgentConfig;
+use lvs_transport::files::FileError;
 use lvs_vip::guard::{GuardChannel, GuardGone};
 use std::{net::IpAddr, sync::Arc, time::Duration};
 use tokio::{
@@ -48,7 +49,7 @@ impl NotStarted {
         matches!(self, Self::Member(MemberError::Guard(_)))
     }
 
-    /// Returns true if the node must join again, because its log or identity is unreadable.
+    /// Returns true if the node must join again, because its log, identity or key is unreadable.
     pub fn is_data_damaged(&self) -> bool {
         match self {
             Self::NodeIdentity(error) => matches!(error, IdentityError::Damaged { .. }),
@@ -57,6 +58,7 @@ impl NotStarted {
             )))) => {
                 matches!(error, StoreError::Damaged { .. } | StoreError::Missing { .. })
             }
+            Self::Member(MemberError::Files(error)) => matches!(error, FileError::Damaged { .. }),
             Self::Member(_) | Self::Address(_) => false,
         }
     }

@@ -87,7 +87,8 @@ impl fmt::Display for RejoinHint<'_> {
         write!(
             f,
             "stop the agent, move {} and {} away, start the agent, and run `lvs-agent join \
-             SEED`: no token is needed while its key and certificate remain",
+             SEED`: no token is needed while its key and certificate remain. If there is no other \
+             director, run `lvs-agent recover --from BACKUP` instead",
             log.display(),
             identity.display()
         )

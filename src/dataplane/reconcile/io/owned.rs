@@ -9,6 +9,7 @@ use lvs_base::io::{write_behind, write_failures::refuses_writes};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeSet,
+    io::ErrorKind,
     net::IpAddr,
     path::{Path, PathBuf},
 };
@@ -60,18 +61,24 @@ pub struct Owned {
 }
 
 impl Owned {
-    /// Reads the record from the data directory. Without one, nothing is owned yet.
+    /// Reads the record from the data directory. Without one, nothing is owned yet. A damaged one
+    /// is rebuilt from the configuration, so services stay on a VIP that was removed meanwhile.
     ///
     /// # Errors
-    /// The record cannot be read or decoded. An operator may delete it, but then services stay on
-    /// any VIP that was removed from the configuration while the agent was down.
+    /// The record cannot be read, or is of a later version.
     pub fn open(data_dir: &Path) -> Result<Self, DataPlaneError> {
         let path = data_dir.join(RECORD);
-        let (claims, boot) = match write_behind::read(&path, RECORD_BYTES)? {
-            None => Default::default(),
-            Some(content) => parse(&path, &content).map(|read| (read.claims, read.boot))?,
+        let content = match write_behind::read(&path, RECORD_BYTES) {
+            Err(error) if error.source.kind() == ErrorKind::FileTooLarge => Some(Vec::new()),
+            read => read?,
         };
-        Ok(Self { path, claims, boot, is_unsaved: false })
+        let record = content.as_deref().map(|content| parse(&path, content)).transpose()?.flatten();
+        let is_unsaved = content.is_some() && record.is_none();
+        if is_unsaved {
+            tracing::warn!(file = %path.display(), "rebuilding a damaged record of the VIPs");
+        }
+        let (claims, boot) = record.map_or_default(|record| (record.claims, record.boot));
+        Ok(Self { path, claims, boot, is_unsaved })
     }
 
     pub fn claims(&self) -> &Claims {
@@ -112,23 +119,18 @@ impl Owned {
     }
 }
 
-fn parse(path: &Path, content: &[u8]) -> Result<OwnedRecord, DataPlaneError> {
-    let broken = |source: std::io::Error| DataPlaneError::File {
-        action: "parse",
-        path: path.to_owned(),
-        source,
-    };
-    let mut content: OwnedRecord =
-        serde_json::from_slice(content).map_err(|error| broken(error.into()))?;
+/// Returns `None` for a damaged record.
+fn parse(path: &Path, content: &[u8]) -> Result<Option<OwnedRecord>, DataPlaneError> {
+    let Ok(mut content) = serde_json::from_slice::<OwnedRecord>(content) else { return Ok(None) };
     if content.version != VERSION {
-        return Err(broken(std::io::Error::other(format!(
-            "unsupported version {}",
-            content.version
-        ))));
+        let why =
+            format!("it has version {}: delete it, and the agent rebuilds it", content.version);
+        let source = std::io::Error::other(why);
+        return Err(DataPlaneError::File { action: "parse", path: path.to_owned(), source });
     }
     let adopted = &content.boot.lo_vips & &content.claims.vips;
     content.claims.added_to_lo = content.added_to_lo.take().unwrap_or(adopted);
-    Ok(content)
+    Ok(Some(content))
 }
 
 #[cfg(test)]
@@ -136,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn record_survives_restart_and_corruption_is_an_error() {
+    fn record_survives_restart_and_damage_is_repaired() {
         let dir = std::env::temp_dir().join(format!("lvs-agent-owned-{}", std::process::id()));
         std::fs::create_dir_all(&dir).unwrap();
         let vips = ["192.0.2.10", "2001:db8::10"].map(|vip| vip.parse().unwrap()).into();
@@ -157,8 +159,9 @@ mod tests {
             "a record from before marks existed"
         );
         std::fs::write(dir.join(RECORD), "{\"version\":1,\"vips\":[").unwrap();
-        let error = Owned::open(&dir).unwrap_err();
-        assert!(error.to_string().starts_with("cannot parse"), "{error}");
+        let mut owned = Owned::open(&dir).unwrap();
+        owned.set(Claims::default()).unwrap();
+        assert!(!Owned::open(&dir).unwrap().is_unsaved);
         std::fs::remove_dir_all(&dir).unwrap();
     }
 }

@@ -91,8 +91,7 @@ fn certificates_round_trip() {
     assert!(trusted(&dir.0).unwrap().is_empty());
     for damaged in ["", "rubbish", "-----BEGIN CERTIFICATE-----\nAAAA\n"] {
         dir.file(CERTIFICATE, damaged);
-        let read = certificate(&dir.0);
-        assert!(matches!(read, Err(FileError::Damaged { .. })), "{damaged}: {read:?}");
+        assert_eq!(certificate(&dir.0).unwrap(), None, "{damaged}");
     }
 }
 
@@ -149,8 +148,7 @@ fn sessions_increase_regardless_of_clock() {
     assert_eq!(next_session(&dir.0, "guard", 7).unwrap(), 8);
     for damaged in ["", "50", "-1\n", "18446744073709551615\n", "18446744073709551616\n"] {
         dir.file("session-guard", damaged);
-        let error = next_session(&dir.0, "guard", 7).unwrap_err();
-        assert!(matches!(error, FileError::Damaged { .. }), "{damaged}: {error}");
+        assert_eq!(next_session(&dir.0, "guard", 70).unwrap(), 71, "{damaged}");
     }
 }
 

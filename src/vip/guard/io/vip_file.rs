@@ -94,10 +94,10 @@ pub fn read(data_dir: &Path) -> io::Result<Placed> {
     match fs::metadata(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Placed::new()),
         Err(error) => return Err(error),
-        Ok(found) if found.len() > MAX_BYTES => return Err(io::ErrorKind::FileTooLarge.into()),
+        Ok(found) if found.len() > MAX_BYTES => return Ok(Placed::new()),
         Ok(_) => (),
     }
-    Ok(fs::read_to_string(path)?.lines().filter_map(parse_line).collect())
+    Ok(String::from_utf8_lossy(&fs::read(path)?).lines().filter_map(parse_line).collect())
 }
 
 fn parse_line(line: &str) -> Option<(String, IpAddr)> {
