@@ -45,7 +45,7 @@ mod request;
 pub mod rotation_task;
 mod trust_reports;
 
-pub use backup::{Backup, MAX_BACKUP_BYTES};
+pub use backup::{Backup, BackupError, MAX_BACKUP_BYTES};
 pub use certify::CertifyError;
 pub use clone_check::{CloneError, refuse_clone};
 pub use init::{FoundedCluster, InitError, InitSettings, init};

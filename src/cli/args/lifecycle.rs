@@ -63,7 +63,7 @@ Examples:
   lvs-agent backup - | gpg --encrypt -r ops > lvs.gpg
 
 Keep the file secret: it gives full control of the cluster. It has mode 0600 and a checksum, and \
-later versions can read it.";
+later versions can read it. The command exits with 5 if the file is the backup of another cluster.";
 
 pub(super) const RECOVER_HELP: &str = "\
 Recovers a cluster that has permanently lost a majority of its voters. Shut the lost voters down, \
@@ -83,7 +83,9 @@ keep serving. A lost voter that comes back follows the recovered cluster once it
 may hold a VIP until then.
 
 If no director is left, configure a new machine as a director, start its agent and pass --from. \
-Changes made after the backup are lost, and nodes that joined after it need a new token.
+Changes made after the backup are lost, and nodes that joined after it need a new token. If the \
+directors have already formed a new cluster from their files, pass --from on one of them, even with \
+quorum.
 
 Exit codes:
   0  recovered, or with --dry-run: it would recover

@@ -4,12 +4,13 @@ use super::{print_change, upgrade::too_old};
 use crate::{CommandFailure, Exit, args::BackupArgs, render, terminal};
 use lvs_api::Client;
 use lvs_base::{errors::with_sources, io::durable};
-use lvs_cluster::members::Backup;
+use lvs_cluster::members::{Backup, BackupError, MAX_BACKUP_BYTES};
 use std::{
     fs,
-    io::{IsTerminal, Write, stdout},
+    io::{ErrorKind, IsTerminal, Write, stdout},
     path::Path,
 };
+use zeroize::Zeroizing;
 
 pub(super) async fn run(client: &Client, args: &BackupArgs) -> Result<Exit, CommandFailure> {
     let to_stdout = args.file == Path::new("-");
@@ -42,7 +43,7 @@ pub(super) async fn run(client: &Client, args: &BackupArgs) -> Result<Exit, Comm
             .map(|()| Exit::Ok)
             .map_err(|error| failed(format!("cannot write the backup to stdout: {error}")));
     }
-    write(&args.file, &file)?;
+    write(&args.file, &file, &state.cluster_id)?;
     let name = args.file.display().to_string();
     let cluster_id = &state.cluster_id;
     let revision = state.revision;
@@ -69,7 +70,7 @@ pub(super) async fn run(client: &Client, args: &BackupArgs) -> Result<Exit, Comm
 }
 
 /// Replaces the file atomically, so that a failure keeps the previous backup. Follows symlinks.
-fn write(path: &Path, content: &[u8]) -> Result<(), CommandFailure> {
+fn write(path: &Path, content: &[u8], cluster_id: &str) -> Result<(), CommandFailure> {
     if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
         let line = format!(
             "{} is not a regular file: give a file name, or `-` for stdout",
@@ -77,8 +78,33 @@ fn write(path: &Path, content: &[u8]) -> Result<(), CommandFailure> {
         );
         return Err(CommandFailure::new(Exit::Invalid, line));
     }
+    refuse_foreign(path, cluster_id)?;
     let target = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     durable::write(&target, content).map_err(|error| failed(with_sources(&error)))
+}
+
+/// After a cluster has been rebuilt, the file may be the only copy of the former one.
+fn refuse_foreign(path: &Path, cluster_id: &str) -> Result<(), CommandFailure> {
+    let old = match durable::read(path, MAX_BACKUP_BYTES as u64) {
+        Ok(old) => Zeroizing::new(old.unwrap_or_default()),
+        Err(error) if error.source.kind() == ErrorKind::FileTooLarge => return Ok(()),
+        Err(error) => return Err(failed(with_sources(&error))),
+    };
+    let what = match Backup::decode(&old) {
+        Ok(Backup { state, .. }) if state.cluster_id != cluster_id => format!(
+            "is a backup of cluster {}, and this is {cluster_id}: restore it with `lvs-agent \
+             recover --from`, move it away, or give another name",
+            state.cluster_id
+        ),
+        Err(BackupError::Newer(_)) => {
+            "is a newer version's backup, perhaps of another cluster: move it away, or give \
+             another name"
+                .to_owned()
+        }
+        Ok(_) | Err(BackupError::NotABackup | BackupError::Checksum) => return Ok(()),
+    };
+    let line = format!("no backup was written, because {} {what}", path.display());
+    Err(CommandFailure::new(Exit::Refused, line))
 }
 
 fn failed(line: String) -> CommandFailure {

@@ -99,7 +99,14 @@ impl Recovery {
         returning: Vec<NodeName>,
     ) -> Result<Self, RecoverError> {
         let dir = &config.data_dir;
-        let identity = NodeIdentity::load(dir)?;
+        // A director of a rebuilt cluster returns to the former one as a new machine. The others
+        // then give way to it, as to a returning volume.
+        let rebuilt = raft.map(|raft| raft.applied().borrow().state.clone()).filter(|own| {
+            config.enrol.is_some()
+                && backup.as_ref().is_some_and(|old| is_rebuilt_from(own, &old.state))
+        });
+        let identity = NodeIdentity::load(dir)?.filter(|_| rebuilt.is_none());
+        let raft = raft.filter(|_| rebuilt.is_none());
         create_data_dir(dir).map_err(RecoverError::DataDir)?;
         let name = config.node.clone();
         let roles = config.roles.clone();
@@ -130,6 +137,12 @@ impl Recovery {
             live_directors: directors.map(|answer| answer.node.clone()).chain(returning).collect(),
         };
         let mut plan = plan(node, backup.as_ref(), BootClock.unix_now())?;
+        if rebuilt.is_some() {
+            // Of two clusters, the one with the latest command wins.
+            let rules = plan.state.rules.clone();
+            plan.state.revision += 1;
+            plan.state.record_restore(&rules, &config.node, BootClock.unix_now().as_secs());
+        }
         let credentials = credentials(config, &plan.state)?;
         if let Some(backup) = backup.as_ref().filter(|_| replica.is_none()) {
             refuse_if_alive(&backup.state, config, credentials).await?;
@@ -139,7 +152,11 @@ impl Recovery {
         let mut authorities =
             backup.as_mut().map_or_default(|backup| std::mem::take(&mut backup.authorities));
         for certificate in plan.state.security.authorities.trusted.values() {
-            authorities.extend(files::authority(dir, certificate)?);
+            match files::authority(dir, certificate) {
+                // The backup's key replaces it, or else `ca rotate` does.
+                Err(FileError::Damaged { .. }) => {}
+                stored => authorities.extend(stored?),
+            }
         }
         if identity.is_none() {
             skip_exposed_issuer(&mut plan.state, &authorities);
@@ -156,6 +173,9 @@ impl Recovery {
         let backup = backup.as_ref();
         let sources = RecoverySources { me, own, backup, answers: &answers, plan: &recovery.plan };
         recovery.report = sources.report(BootClock.unix_now().as_secs());
+        recovery.report.discards.extend(rebuilt.map(|own| {
+            format!("the rebuilt cluster {}, at revision {}", own.cluster_id, own.revision)
+        }));
         Ok(recovery)
     }
 
@@ -212,6 +232,15 @@ impl Recovery {
         self.authorities.iter().find(|authority| Some(authority.fingerprint()) == issuing)
     }
 
+    /// Moves the data of the rebuilt cluster aside, with the files in `also`, and then writes.
+    pub fn write_over(&mut self, config: &AgentConfig, also: &[&str]) -> Result<(), RecoverError> {
+        NodeIdentity::set_aside(&config.data_dir, also)?;
+        if let Some(own) = self.plan.state.nodes.get_mut(&config.node) {
+            own.key = files::node_key(&config.data_dir)?.public();
+        }
+        self.write(config).map(drop)
+    }
+
     /// Writes everything, the identity last. Raft must not be running. The recovery can be repeated
     /// after a failure or crash.
     pub fn write(&self, config: &AgentConfig) -> Result<NodeIdentity, RecoverError> {
@@ -242,6 +271,16 @@ impl Recovery {
         );
         Ok(identity)
     }
+}
+
+/// True if `cluster` is another one, and has only directors at the addresses of those of `former`.
+/// Nobody else could follow, and the backup of another site must not replace this one.
+fn is_rebuilt_from(cluster: &ClusterState, former: &ClusterState) -> bool {
+    cluster.cluster_id != former.cluster_id
+        && !cluster.nodes.is_empty()
+        && cluster.nodes.values().all(|node| {
+            cluster.is_director(&node.name) && former.directors().any(|old| old.addr == node.addr)
+        })
 }
 
 async fn ask_as_member(raft: &RaftNode, addr: SocketAddr) -> Vec<ReplicaAnswer> {

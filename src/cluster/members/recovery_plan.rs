@@ -34,7 +34,8 @@ pub enum RecoveryRefusal {
     NoDirector(NodeName),
     #[error(
         "the backup belongs to cluster {theirs}, but this node is in {ours}: use a backup of \
-         this cluster, or first delete this node's state with `lvs-agent leave --force`"
+         this cluster, or first delete this node's state with `lvs-agent leave --force` and \
+         stop the other directors"
     )]
     OtherCluster { theirs: String, ours: String },
     /// With an external CA, survivors would reject a name that they do not know.

@@ -137,7 +137,7 @@ impl RecoverySources<'_> {
                 ));
             }
             let is_kept_for_good = new.revisions.unconfirmed.is_none()
-                && self.own.is_some_and(|own| own.rules != new.rules);
+                && self.own.is_none_or(|own| own.rules != new.rules);
             if saved.revisions.unconfirmed.is_some() && is_kept_for_good {
                 lines.push(format!(
                     "the backup's revision {} was still unconfirmed, and is restored without a \

@@ -50,6 +50,12 @@ pub async fn prepare_inside(
     backup: Option<Backup>,
     returning: Vec<NodeName>,
 ) -> Result<Recovery, AdminError> {
+    if backup.as_ref().is_some_and(|backup| backup.state.cluster_id != raft.cluster_id()) {
+        // This cluster's quorum says nothing about the other one.
+        return Recovery::prepare(config, Some(raft), backup, returning)
+            .await
+            .map_err(recover_error);
+    }
     refuse_with_quorum(raft)?;
     let recovery =
         Recovery::prepare(config, Some(raft), backup, returning).await.map_err(recover_error)?;
@@ -114,6 +120,15 @@ pub fn write(
 ) -> Result<(NodeIdentity, RecoverResponse), AdminError> {
     let identity = recovery.write(config).map_err(recover_error)?;
     Ok((identity, response(recovery, config)))
+}
+
+/// Like [`write`], in place of another cluster's data.
+pub fn write_over(
+    mut recovery: Recovery,
+    config: &AgentConfig,
+) -> Result<RecoverResponse, AdminError> {
+    recovery.write_over(config, &lvs_events::EVENT_FILES).map_err(recover_error)?;
+    Ok(response(&recovery, config))
 }
 
 fn response(recovery: &Recovery, config: &AgentConfig) -> RecoverResponse {

@@ -186,6 +186,12 @@ impl Running {
                     )
                     .await
                     {
+                        Ok(recovery) if recovery.state().cluster_id != self.identity.cluster_id => {
+                            // Any failure is logged where it happens.
+                            let _ = self.retire().await;
+                            let _ = reply.send(recovery::write_over(recovery, &self.config));
+                            return Ok(Ended::Stopped);
+                        }
                         Ok(recovery) => {
                             self.stop_tasks().await;
                             let _ = reply.send(
