@@ -95,6 +95,8 @@ const ADDITIONS: &[Addition] = &[
     added(6, &["RealServer"], "backup", "[[service.server]] backup"),
     added(7, &["VipGroup"], "failover_wait", "[[vip]] failover_wait"),
     added(7, &["VerdictReason"], "never_up", "a server that has never been up"),
+    added(7, &["ClusterState"], "files", "the record of a director's cluster file"),
+    added(7, &["Command"], "FileRecorded", "the record of a director's cluster file"),
 ];
 
 /// A field or variant that older builds do not know.

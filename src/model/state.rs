@@ -9,6 +9,7 @@ mod definitions_edit;
 mod diff;
 mod draining;
 mod edit;
+mod file_records;
 #[cfg(any(test, feature = "testing"))]
 pub mod fixture;
 mod guarded;
@@ -35,6 +36,7 @@ pub use command::{Command, CommandRefusal, Guarded, Joining, VerdictChange};
 pub use diff::{Difference, diff};
 pub use draining::{Draining, DrainingServer, MAX_DRAIN};
 pub use edit::RulesEdit;
+pub use file_records::{FILE_RECORDS_LEVEL, FileRecord, FileVersion};
 pub use history::{EventBaseline, Origin};
 pub use label_changes::LabelChanges;
 pub use removals::removals;

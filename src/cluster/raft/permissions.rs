@@ -20,6 +20,7 @@ pub fn may_propose(peer: &NodeRecord, director: bool, change: &Command) -> bool 
             director || change.is_own_change_of(peer)
         }
         Command::NodeJoined(joining) => change.is_own_change_of(peer) && is_plausible(joining.addr),
+        Command::FileRecorded { name, .. } => director && *name == peer.name,
         Command::NodeRemoved(_)
         | Command::Apply { .. }
         | Command::Edit { .. }

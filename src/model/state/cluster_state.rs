@@ -8,6 +8,7 @@ use super::{
     command::{Command, CommandRefusal, Joining},
     draining::Draining,
     edit::RulesEdit,
+    file_records::FileRecord,
     label_changes::{LABEL_HISTORY_LEVEL, LabelChanges},
     revisions::{
         ChangeNote, ChangeSource, HISTORY_LEVEL, Revise, Revision, RevisionError, Revisions,
@@ -119,6 +120,9 @@ pub struct ClusterState {
     /// The servers that a rollback has returned to weight 0. They stay out of IPVS.
     #[serde(default, skip_serializing_if = "is_default")]
     pub evicted: BTreeSet<Target>,
+    /// What each director has reported of its `cluster_file`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub files: BTreeMap<NodeName, FileRecord>,
 }
 
 impl ClusterState {
@@ -309,6 +313,12 @@ impl ClusterState {
                 self.timing = *timing;
                 None
             }
+            Command::FileRecorded { name, record } => {
+                if self.nodes.contains_key(name) {
+                    self.files.insert(name.clone(), FileRecord::clone(record));
+                }
+                None
+            }
             Command::NodeRemoved(name) => self.remove(name)?,
             Command::Security(change) => {
                 self.security.apply(change)?;
@@ -475,6 +485,7 @@ impl ClusterState {
         let node =
             self.nodes.remove(name).ok_or_else(|| CommandRefusal::NoSuchNode(name.clone()))?;
         self.security.keyring.record_departure();
+        self.files.remove(name);
         Ok(node.id)
     }
 
@@ -1085,6 +1096,7 @@ impl ClusterState {
             | Command::Confirm { .. }
             | Command::DrainsEnded { .. }
             | Command::SetTiming(_)
+            | Command::FileRecorded { .. }
             | Command::Guarded(_)
             | Command::RaiseLevel(_) => return,
         };

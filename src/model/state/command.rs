@@ -2,6 +2,7 @@
 
 use super::{
     edit::RulesEdit,
+    file_records::FileRecord,
     revisions::Revise,
     rule_set::{RuleSet, Target},
     security::{Founding, SecurityChange, SecurityRefusal, Token, TokenUse},
@@ -126,6 +127,11 @@ pub enum Command {
     SetTiming(TimingProfile),
     /// An administrator's change, with its author or the state on which it was judged safe.
     Guarded(Box<Guarded>),
+    /// A director reports on its `cluster_file`.
+    FileRecorded {
+        name: NodeName,
+        record: Box<FileRecord>,
+    },
 }
 
 /// The content of [`Command::Guarded`].
@@ -252,6 +258,7 @@ impl fmt::Display for Command {
             Command::NodeRemoved(name) => write!(f, "node {name} removed"),
             Command::RaiseLevel(level) => write!(f, "raise compatibility level to {level}"),
             Command::SetTiming(timing) => write!(f, "timing profile {timing}"),
+            Command::FileRecorded { name, .. } => write!(f, "cluster file of node {name}"),
             Command::ServerExpired(name) => write!(f, "node {name} expired"),
             Command::NodeLabels { names, .. } => write!(f, "labels of {} nodes", names.len()),
             Command::MaintenanceOfSeveral { of, .. } => {

@@ -99,6 +99,7 @@ impl<'a> EventBaseline<'a> {
             | Command::Security(_)
             | Command::RaiseLevel(_)
             | Command::SetTiming(_)
+            | Command::FileRecorded { .. }
             | Command::Guarded(_)
             | Command::DrainsEnded { .. } => Captured::Nothing,
         };

@@ -274,7 +274,10 @@ impl StateMachine {
             | Command::MaintenanceOfSeveral { .. }
             | Command::NodeLabels { .. }
             | Command::NodeMaintenance { .. } => self.last_change = Some(id),
-            Command::Verdicts(_) | Command::DrainsEnded { .. } | Command::ServerExpired(_) => {}
+            Command::Verdicts(_)
+            | Command::DrainsEnded { .. }
+            | Command::ServerExpired(_)
+            | Command::FileRecorded { .. } => {}
             _ => self.last_administration = Some(id),
         }
     }
