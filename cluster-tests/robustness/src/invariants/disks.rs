@@ -28,13 +28,11 @@ pub fn play(run: &mut Run, step: &DiskStep) -> Result<bool> {
             lose(run, node)?;
             if outdated && let Some(content) = run.file(node)?.loaded_before.clone() {
                 edits::write(run, node, content, &history)?;
-                // The file comes from an old image, so nobody has asked for it.
-                run.file(node)?.may_be_edited = false;
             }
             vec![node]
         }
         DiskStep::Restore { node, apart } => {
-            if !run.file(node)?.has_saved_data() {
+            if !run.file(node)?.has_saved_data {
                 return Ok(false);
             }
             restore(run, node, apart)?;
@@ -59,32 +57,27 @@ pub fn play(run: &mut Run, step: &DiskStep) -> Result<bool> {
 }
 
 fn save(run: &mut Run, node: Host) -> Result<()> {
-    run.file(node)?.save_data();
+    run.file(node)?.has_saved_data = true;
     run.world[node].is_saved_data_replaced = false;
     site::save_data(node)
 }
 
 fn lose(run: &mut Run, node: Host) -> Result<()> {
-    expect_new_identity(run, node)?;
+    expect_new_identity(run, node);
     site::erase_data(node)
 }
 
 /// Records that the node continues without its data, as a new member.
-pub fn expect_new_identity(run: &mut Run, node: Host) -> Result<()> {
-    run.file(node)?.is_forgotten = true;
-    run.world[node].causes.insert(Cause::UnloadedFile);
+pub fn expect_new_identity(run: &mut Run, node: Host) {
     run.world.blame_all(Cause::FormerDirector);
     run.world[node].is_saved_data_replaced = true;
-    Ok(())
 }
 
 fn restore(run: &mut Run, node: Host, apart: Option<Duration>) -> Result<()> {
     faults::power_off(run, node)?;
     site::erase_data(node)?;
     site::return_data(node)?;
-    let from_files = run.ledger.from_files.clone();
-    run.file(node)?.restore_data(&from_files);
-    run.world[node].causes.extend([Cause::UnloadedFile, Cause::RestoredData]);
+    run.world[node].causes.insert(Cause::RestoredData);
     if run.world[node].is_saved_data_replaced {
         run.world.blame_all(Cause::FormerDirector);
     }

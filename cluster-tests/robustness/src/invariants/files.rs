@@ -1,5 +1,6 @@
 //! Files: a reload puts an edited file in force, or fails and says why. A file that nobody has edited
-//! never overrides the cluster, and a start undoes no change that was made by command.
+//! never overrides the cluster. A start applies only a file that both directors have, and undoes no
+//! change that was made by command.
 
 use super::{durability, truth};
 use crate::{
@@ -53,8 +54,7 @@ pub fn judge_history(run: &mut Run) -> Option<History> {
     for (number, entry) in new {
         if let Some(node) = loader(entry) {
             let is_start = entry["author"] == "lvs-agent";
-            if let Some(fault) = wrong_revision(run, &run.files[&node], is_start, number, &configs)
-            {
+            if let Some(fault) = wrong_revision(run, node, is_start, number, &configs) {
                 let occasion = if is_start { "start" } else { "reload" };
                 let text = format!("a {occasion} of {node} {fault}, in revision {number}");
                 run.report.violation(Invariant::Files, text);
@@ -78,21 +78,25 @@ fn loader(entry: &Value) -> Option<Host> {
 
 fn wrong_revision(
     run: &Run,
-    file: &ClusterFile,
+    node: Host,
     is_start: bool,
     number: u64,
     configs: &BTreeMap<u64, Config>,
 ) -> Option<&'static str> {
+    let file = &run.files[&node];
     let (_, replaced) = configs.range(..number).next_back()?;
     let last_file = match run.ledger.from_files.range(..number).next_back() {
         Some((_, config)) => config,
         None => &configs[&1],
     };
-    let was_commanded = !file.are_alike(replaced, last_file) && !file.may_have_loaded(replaced);
+    let was_commanded = !file.are_alike(replaced, last_file)
+        && !run.files.values().any(|file| file.may_have_loaded(replaced));
     if !file.may_be_edited {
         Some("overrode the cluster with a file that nobody had edited")
     } else if file.content.unusable {
         Some("applied a file that cannot work")
+    } else if is_start && !run.files[&node.partner()].may_be_heard_with(&file.content) {
+        Some("applied a file that the other director lacks")
     } else if is_start && was_commanded {
         Some("undid a change that was made by command")
     } else {
@@ -113,20 +117,25 @@ pub fn judge_reload(run: &mut Run, node: Host, file: &ClusterFile, history: &His
         _ if reason.is_empty() => "failed without a reason",
         _ if is_in_force => "failed, although its file is in force",
         _ if may_not_work => return,
-        _ if may_be_outdated(run, file, history) && reason.contains("lvs-agent apply") => return,
+        _ if may_be_outdated(run, node, file, history) && reason.contains("lvs-agent apply") => {
+            return;
+        }
         _ if file.is_way_back() => "blocked the way back to its previous file",
         _ => "refused a file that works",
     };
     run.report.violation(Invariant::Files, format!("a reload of {node} {fault} {reason}"));
 }
 
-/// True if the cluster has had the file and moved on, while the director lagged or had other data.
-fn may_be_outdated(run: &Run, file: &ClusterFile, history: &History) -> bool {
-    let since = if file.is_forgotten { 0 } else { file.loaded_at };
+/// True if the cluster has had the file and moved on while the director lagged, or if it is an
+/// older version that only this director has.
+fn may_be_outdated(run: &Run, node: Host, file: &ClusterFile, history: &History) -> bool {
     // No command blocks a revert. It is only late if the partner has loaded it already.
-    let is_revert = file.is_way_back() && !file.is_forgotten;
-    let revisions = if is_revert { &run.ledger.from_files } else { &history.configs };
-    !file.is_settled() && revisions.range(since..).any(|(_, config)| file.says(config))
+    let is_revert = file.is_way_back();
+    let is_shared = run.files[&node.partner()].says(&file.content);
+    let since = if is_revert || is_shared { file.loaded_at } else { 0 };
+    let has_had = history.configs.range(since..).any(|(_, config)| file.says(config));
+    let is_late = run.files[&node.partner()].may_have_loaded(&file.content);
+    !file.is_settled() && has_had && (!is_revert || is_late)
 }
 
 /// Requires that each of these nodes, which have just started, applies an edited file or warns.

@@ -209,7 +209,7 @@ fn remedy(run: &mut Run, remedied: &mut BTreeSet<(String, Host)>) -> Result<()> 
             "ca_exposed" if had(Cause::CaRotation) && run.topology.has_files() => {
                 let message = condition["message"].as_str().unwrap_or_default();
                 for former in Host::PAIR.into_iter().filter(|host| message.contains(host.name())) {
-                    disks::expect_new_identity(run, former)?;
+                    disks::expect_new_identity(run, former);
                 }
             }
             // A rollback can leave a service with only the servers that were set aside.

@@ -1,7 +1,6 @@
 //! What an operator knows about one director's cluster file. Pure.
 
 use crate::plan::{config::Config, topology::Topology};
-use std::collections::BTreeMap;
 
 #[derive(Clone)]
 pub struct ClusterFile {
@@ -14,19 +13,15 @@ pub struct ClusterFile {
     pub loaded_at: u64,
     /// The content that it had loaded before that.
     pub loaded_before: Option<Config>,
-    /// False if the director may have lost that content, or loaded another one in between.
+    /// False if the director may have loaded another one in between.
     knows_way_back: bool,
     /// Other contents that it may take for the loaded one: they were in force during a fault or
-    /// without a reload, or its restored data says so.
+    /// without a reload.
     maybe_loaded: Vec<Config>,
     /// False if the file must not change the cluster.
     pub may_be_edited: bool,
-    /// True if the director has lost data since it loaded the file.
-    pub is_forgotten: bool,
-    /// The contents that the saved data directory may take for loaded. Empty if none is saved.
-    saved: Vec<Config>,
-    /// The value of `loaded_at` when it was saved.
-    saved_at: u64,
+    /// True once its data directory has been saved. The cluster has the record of its file.
+    pub has_saved_data: bool,
 }
 
 impl ClusterFile {
@@ -42,9 +37,7 @@ impl ClusterFile {
             knows_way_back: false,
             maybe_loaded: Vec::new(),
             may_be_edited: false,
-            is_forgotten: false,
-            saved: Vec::new(),
-            saved_at: 0,
+            has_saved_data: false,
         }
     }
 
@@ -55,6 +48,11 @@ impl ClusterFile {
 
     pub fn says(&self, config: &Config) -> bool {
         self.are_alike(&self.content, config)
+    }
+
+    /// True if the others may believe that it has this content. They hear of an edit with a delay.
+    pub fn may_be_heard_with(&self, config: &Config) -> bool {
+        self.says(config) || self.previous.as_ref().is_some_and(|old| self.are_alike(old, config))
     }
 
     pub fn may_have_loaded(&self, config: &Config) -> bool {
@@ -74,7 +72,7 @@ impl ClusterFile {
 
     /// True if the file is not edited, and the director knows that.
     pub fn is_settled(&self) -> bool {
-        self.says(&self.loaded) && self.maybe_loaded.is_empty() && !self.is_forgotten
+        self.says(&self.loaded) && self.maybe_loaded.is_empty()
     }
 
     pub fn write(&mut self, content: Config) {
@@ -101,29 +99,10 @@ impl ClusterFile {
             self.loaded_at = revision;
             self.knows_way_back = true;
         }
-        if self.is_forgotten || self.maybe_loaded.iter().any(|other| !self.says(other)) {
+        if self.maybe_loaded.iter().any(|other| !self.says(other)) {
             self.knows_way_back = false;
         }
         self.maybe_loaded.clear();
         self.may_be_edited = false;
-        self.is_forgotten = false;
-    }
-
-    pub fn save_data(&mut self) {
-        self.saved = self.maybe_loaded.iter().chain([&self.loaded]).cloned().collect();
-        self.saved_at = self.loaded_at;
-    }
-
-    pub fn has_saved_data(&self) -> bool {
-        !self.saved.is_empty()
-    }
-
-    /// An edit since the data was saved looks new again, unless the history shows that it was loaded.
-    pub fn restore_data(&mut self, from_files: &BTreeMap<u64, Config>) {
-        let was_edited = self.saved.iter().any(|saved| !self.says(saved));
-        let was_loaded = from_files.range(self.saved_at..).any(|(_, config)| self.says(config));
-        self.may_be_edited |= was_edited && !was_loaded;
-        self.maybe_loaded.append(&mut self.saved);
-        self.is_forgotten = true;
     }
 }
