@@ -99,10 +99,11 @@ fn start_guard(
     let unit_stop_time = config.unit_stop_time();
     let mut inherited = Vec::new();
     match SettingsSource::create_copy() {
-        Ok(copy) => inherited.push(copy),
+        Ok(copies) => inherited.extend(copies),
         Err(error) => tracing::warn!(
             %error,
-            "a restarted worker will read agent.toml from disk: allow memfd_create in the unit"
+            "a start applies no edit of the cluster file, and a restarted worker reads agent.toml \
+             from disk: allow memfd_create in the unit"
         ),
     }
     let worker = WorkerCommand { program, args: arguments("worker"), config_file, inherited };

@@ -4,11 +4,13 @@
 //! - `settings_io` checks and publishes agent.toml. `scope` names the edits that it cannot load.
 //! - `cluster_file_io` applies the cluster file when `precedence` lets it, and `roles_io` an
 //!   edit of `roles`. Both refuse an `outage`.
+//! - `pending` is a start or reload that is not finished.
 //! - `io` keeps what is in force for later workers.
 
 mod cluster_file_io;
 mod io;
 mod outage;
+mod pending;
 mod precedence;
 mod problem;
 mod roles_io;

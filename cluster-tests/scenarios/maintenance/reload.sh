@@ -91,6 +91,9 @@ expect "the configuration is as before" have_revision 2 d1
 echo "== Unchanged and stale files"
 cluster_file d1 3 && reload d1 && on d1 lvs-agent rollback >/dev/null && wait_until 5 have_revision 4 d2 || give_up "no rollback"
 expect "an unchanged file reloads" reload d1
+expect "it names the rollback" grep -q 'superseded by revision 4 (rollback to 2' "$SCRATCH/last-output"
+expect "a node without a cluster file reloads" reload r1
+expect "it names apply" grep -q 'none loaded.*lvs-agent apply' "$SCRATCH/last-output"
 expect "status says that it differs" reports d1 'cluster.toml on d1 differs'
 cluster_file d2 3
 refused "the same file on the other director" 'revision 3' on d2 lvs-agent reload
@@ -103,7 +106,9 @@ cluster_file d2 4 && restart d2 && sleep 1
 expect "a start undoes no later change" have_revision 4 d2
 expect "it warns" wait_until 5 problem d2 'waits for a reload'
 reload d2 && cluster_file d2 5 && restart d2
-expect "it applies an edit of the current revision" wait_until 5 have_revision 6 d1 d2
+expect "a start waits for the other director" wait_until 5 problem d2 'not known to be on d1'
+cluster_file d1 5
+expect "it applies the edit once that has it too" wait_until 5 have_revision 6 d1 d2
 
 echo "== No quorum"
 stop-agent r1 && stop-agent d2 && wait_until 20 not has_quorum d1 || give_up "the quorum stays"
@@ -140,5 +145,5 @@ cluster_file d1 9 && on d1 cat $FILE >"$SCRATCH/trial.toml"
 refused "the edit" 'no quorum' on d1 lvs-agent reload
 on d2 lvs-agent apply "$SCRATCH/trial.toml" >/dev/null && on d2 lvs-agent rollback >/dev/null || give_up "no trial"
 heal
-expect "health warns of the edit" wait_until 30 problem d1 'waits for a reload'
+expect "health warns of the edit" wait_until 30 problem d1 'would undo later changes'
 expect "the rollback stands" have_revision 9 d1 d2

@@ -25,14 +25,14 @@ expect_cluster "they form a cluster" d1 d2
 id=$(cluster_id d1)
 wait_until 10 have_revision 1 d1 d2 && take_image d1 first
 
-echo "== a restored voter loads its file while its link is down"
+echo "== a restored voter has a newer file while its link is down"
 sed -i 's/^port = 80/&\npersistence = { timeout = "10s" }/' "$SCRATCH/cluster.toml" && give_files d1 d2
 show_output on d1 lvs-agent reload && set_weight d1 2 && wait_until 10 has_weight d2 2 || give_up "no changes"
 cut d1 d2 && roll_back d1 first
-sleep 8
-expect "it waits for its partner" have_revision 1 d1
-POLL=1 expect "but not for ever" wait_until 20 have_revision 2 d1
-sleep 40 && heal
+POLL=1 expect "it warns" wait_until 30 problem d1 'not known to be on d2'
+sleep 40
+expect "it does not load the file alone" have_revision 1 d1
+heal
 settles "restored" 2
 reports_no_loss
 

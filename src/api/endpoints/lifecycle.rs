@@ -131,6 +131,9 @@ pub struct ReloadResponse {
     pub cluster_file: Option<ClusterFileOutcome>,
     /// The revision that the cluster file has become, if it was applied.
     pub revision: Option<u64>,
+    /// The change that has made the configuration in force, if an unedited file differs from that.
+    #[serde(default)]
+    pub superseded_by: Option<String>,
     /// The warnings of `apply`, one line each.
     pub warnings: Vec<String>,
 }
@@ -271,7 +274,7 @@ impl RecoverRequest {
 /// The effects of a recovery. Except in a dry run, it has been written to this node's disk.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct RecoverResponse {
-    /// Unchanged by the recovery.
+    /// That of the backup, or else unchanged.
     pub cluster_id: String,
     /// This node, the only voter for the moment.
     pub node: NodeName,

@@ -59,15 +59,18 @@ async fn await_agent(client: &Client, global: &Args) -> Result<(), CommandFailur
 fn summary(response: &ReloadResponse) -> String {
     let agent_file = if response.agent_file_changed { "loaded" } else { "unchanged" };
     let cluster_file = match response.cluster_file {
-        None => return format!("agent.toml: {agent_file}\n"),
+        None => {
+            "none loaded, because agent.toml has no `cluster_file`; `lvs-agent apply FILE` on a \
+             director changes the cluster"
+        }
         Some(ClusterFileOutcome::Applied) => {
             &format!("applied as revision {}", response.revision.unwrap_or_default())
         }
         Some(ClusterFileOutcome::InForce) => "already in force",
-        Some(ClusterFileOutcome::Superseded) => {
-            "unchanged, so the cluster keeps its different configuration; `lvs-agent apply` \
-             replaces that"
-        }
+        Some(ClusterFileOutcome::Superseded) => &format!(
+            "not in force: it is unedited, and superseded by {}; `lvs-agent apply` puts it back",
+            response.superseded_by.as_deref().unwrap_or("another configuration").escape_debug()
+        ),
         Some(ClusterFileOutcome::Waiting) => "valid; this node is waiting for its cluster",
     };
     format!("agent.toml: {agent_file}\ncluster file: {cluster_file}\n")

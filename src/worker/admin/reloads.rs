@@ -16,7 +16,7 @@ pub enum ReloadRequest {
         reply: oneshot::Sender<Result<ReloadResponse, AdminError>>,
     },
     Plan(oneshot::Sender<Result<ReloadPlan, AdminError>>),
-    /// The next worker is to load agent.toml from disk.
+    /// The next worker is to load agent.toml from disk, and counts as a start.
     KeepEdit(oneshot::Sender<Result<(), AdminError>>),
     /// The reply comes once the difference between the files and what is in force is posted.
     Compare(oneshot::Sender<()>),

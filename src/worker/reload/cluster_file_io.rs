@@ -1,9 +1,9 @@
 //! Reads a director's `cluster_file`, and applies an edit unless it cannot work.
 
 use super::{
-    io::records,
+    io::file_record,
     outage::{closed_ports, stranded_clients, takes_vip_down},
-    precedence::{CandidateFile, FileRecord, FileState, LOADED},
+    precedence::{Comparison, FileState, LOADED, Obstacle, Occasion, is_load, last_change},
 };
 use crate::{
     admin::{Agent, revise::revise},
@@ -18,7 +18,10 @@ use lvs_base::tasks::blocking;
 use lvs_model::{
     config::{Budget, Files, cluster},
     short_digest,
-    state::{ChangeSource, ClusterState, CommandRefusal, RuleSet, diff, undone_edits},
+    state::{
+        ChangeNote, ChangeSource, ClusterState, CommandRefusal, RuleSet, diff, join_abbreviated,
+        undone_edits,
+    },
 };
 use std::{
     path::{Path, PathBuf},
@@ -27,37 +30,14 @@ use std::{
 };
 use tokio::time::{Instant, sleep};
 
-/// The file in the data directory that has the [`FileRecord`].
-const RECORD_FILE: &str = "cluster-file.json";
 /// Longer than an election.
 pub const QUORUM_WAIT: Duration = Duration::from_secs(5);
 /// Longer than a starting sole voter waits for its partner.
 const PARTNER_WAIT: Duration = Duration::from_secs(25);
 /// The interval for asking whether the member can commit.
 pub const POLL: Duration = Duration::from_millis(200);
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Occasion {
-    Start,
-    Reload,
-    /// The retry of a reload that found no quorum at this revision.
-    Retry(u64),
-}
-
-impl Occasion {
-    /// True if the file may undo changes up to this revision.
-    fn may_undo(self, revision: u64) -> bool {
-        self == Self::Reload || self == Self::Retry(revision)
-    }
-}
-
-/// A file beside one state of the cluster.
-pub struct FileComparison {
-    pub result: FileState,
-    state: Arc<ClusterState>,
-    file: CandidateFile,
-    record: Option<FileRecord>,
-}
+/// The other directors report their files within this time of seeing this one's.
+const HEARING_WAIT: Duration = Duration::from_secs(3);
 
 /// The content of `cluster_file`.
 pub struct ClusterFile {
@@ -90,20 +70,16 @@ impl ClusterFile {
         blocking(parse).await.map_err(AdminError::InvalidFile)
     }
 
-    /// Compares the file, which contains `rules`, with the cluster. Records it if it is in force.
-    pub async fn compare(&self, member: &Member, rules: RuleSet) -> FileComparison {
-        let record: Option<FileRecord> = records::read(member, RECORD_FILE).await;
+    /// Compares the file, which contains `rules`, with the cluster, and updates the director's
+    /// record. Also returns whether that is stored.
+    pub async fn compare(&self, member: &Member, rules: RuleSet) -> (Comparison, bool) {
         let state = member.state();
-        let digest = self.digest.clone();
-        let compared = blocking(move || {
-            let file = CandidateFile::new(&state, rules, digest);
-            FileComparison { result: file.compare(&state, record.as_ref()), state, file, record }
-        })
-        .await;
-        if matches!(compared.result, FileState::InForce | FileState::Unedited) {
-            compared.remember(member, compared.state.revision).await;
-        }
-        compared
+        let stored = file_record::read(member, &state).await;
+        let me = member.raft().name().clone();
+        let file = (rules, self.digest.clone());
+        let compared = blocking(move || Comparison::new(state, me, stored, file)).await;
+        let is_stored = file_record::write(member, &compared.state, compared.record.clone()).await;
+        (compared, is_stored)
     }
 
     /// Puts an edited file in force, or fails.
@@ -115,45 +91,46 @@ impl ClusterFile {
         author: &str,
     ) -> Result<ReloadResponse, AdminError> {
         let member = agent.director()?;
-        let outcome = loop {
-            let compared = self.compare(&member, rules.clone()).await;
-            match compared.result {
-                FileState::InForce => break ClusterFileOutcome::InForce,
-                FileState::Unedited => break ClusterFileOutcome::Superseded,
-                FileState::Outdated(revision) => return Err(self.outdated(revision)),
-                FileState::Diverged if !occasion.may_undo(compared.state.revision) => {
-                    return Err(AdminError::Refused(format!(
-                        "it may undo other changes, so it waits for a reload: see \
-                         `lvs-agent plan {}`",
-                        self.path.display()
-                    )));
+        let until = Instant::now() + HEARING_WAIT;
+        loop {
+            let (compared, _) = self.compare(&member, rules.clone()).await;
+            let obstacle = match compared.result {
+                FileState::InForce | FileState::Unedited => {
+                    return Ok(unchanged(&member, &compared));
                 }
-                FileState::Edited | FileState::Diverged => {}
+                FileState::Edited
+                | FileState::Reverted
+                | FileState::Older(_)
+                | FileState::Outdated(_) => compared.obstacle(occasion),
+            };
+            let awaits_others =
+                matches!((compared.result, occasion), (FileState::Older(_), Occasion::Reload));
+            match obstacle {
+                Some(_) if awaits_others && Instant::now() < until => sleep(POLL).await,
+                Some(obstacle) => return Err(self.obstructed(&obstacle)),
+                None => match self.commit(agent, &compared, author).await {
+                    // Another director came first, probably with the same file.
+                    Err(AdminError::Refused(_))
+                        if member.state().revision != compared.state.revision => {}
+                    result => return result,
+                },
             }
-            match self.commit(agent, &compared, author).await {
-                // Another director came first, probably with the same file.
-                Err(AdminError::Refused(_))
-                    if member.state().revision != compared.state.revision => {}
-                result => return result,
-            }
-        };
-        Ok(ReloadResponse { cluster_file: Some(outcome), ..ReloadResponse::default() })
+        }
     }
 
     /// Fails if the cluster has changed since the comparison.
     async fn commit(
         &self,
         agent: &Agent,
-        compared: &FileComparison,
+        compared: &Comparison,
         author: &str,
     ) -> Result<ReloadResponse, AdminError> {
-        let FileComparison { state, file, record, .. } = compared;
+        let Comparison { state, rules, result, .. } = compared;
         let member = agent.director()?;
         await_quorum(&member, &self.path.display().to_string()).await?;
-        let previous = state.rules_back().nth(1).filter(|(_, rules)| *rules == file.rules);
-        let is_revert =
-            previous.is_some() || record.as_ref().is_some_and(|old| file.is_previous(old));
-        let warnings = self.judge(agent, state, &file.rules, is_revert).await?;
+        let previous = state.rules_back().nth(1).filter(|(_, previous)| previous == rules);
+        let is_revert = previous.is_some() || *result == FileState::Reverted;
+        let warnings = self.judge(agent, state, rules, is_revert).await?;
         let source = match previous {
             // Only a rollback may follow a change that awaits `confirm`.
             Some((to, _)) if state.revisions.unconfirmed.is_some() => ChangeSource::Rollback { to },
@@ -173,10 +150,9 @@ impl ClusterFile {
                     CommandRefusal::Stale { base: state.revision, current: now.revision }.into()
                 );
             }
-            Ok(now.with_members(file.rules.clone()))
+            Ok(now.with_members(rules.clone()))
         };
         let applied = revise(&member, &change, None, unless_overtaken).await?;
-        compared.remember(&member, applied.revision).await;
         let revision = applied.changed.then_some(applied.revision);
         let mut outcome = ClusterFileOutcome::InForce;
         if applied.changed {
@@ -220,12 +196,19 @@ impl ClusterFile {
         Ok(lines)
     }
 
-    fn outdated(&self, revision: Option<u64>) -> AdminError {
-        let age = match revision {
-            Some(revision) => format!("is revision {revision}"),
-            None => "may be older than the history".to_owned(),
+    fn obstructed(&self, obstacle: &Obstacle) -> AdminError {
+        let why = match obstacle {
+            Obstacle::Outdated(revision) => {
+                return self
+                    .refusal(&format!("it is revision {revision}, and would undo later changes"));
+            }
+            Obstacle::MayUndoChanges => "it may undo other changes".to_owned(),
+            Obstacle::Unheard(names) => {
+                format!("the same file is not known to be on {}", join_abbreviated(names))
+            }
         };
-        self.refusal(&format!("it {age}, and would undo later changes"))
+        let path = self.path.display();
+        AdminError::Refused(format!("{why}, so it waits for a reload: see `lvs-agent plan {path}`"))
     }
 
     fn refusal(&self, why: &str) -> AdminError {
@@ -236,13 +219,27 @@ impl ClusterFile {
     }
 }
 
-impl FileComparison {
-    async fn remember(&self, member: &Member, revision: u64) {
-        let record = self.file.record(&self.state, self.record.as_ref(), revision);
-        if self.record.as_ref() != Some(&record) {
-            records::write(member, RECORD_FILE, record).await;
-        }
+/// The response for a file that is in force, or unedited.
+fn unchanged(member: &Member, compared: &Comparison) -> ReloadResponse {
+    let mut response = ReloadResponse::default();
+    if compared.result == FileState::InForce {
+        response.cluster_file = Some(ClusterFileOutcome::InForce);
+    } else {
+        response.cluster_file = Some(ClusterFileOutcome::Superseded);
+        response.superseded_by = last_change(&compared.state).map(|change| {
+            let ChangeNote { author, node, source, .. } = &change.note;
+            let how = if is_load(change) { "cluster file".to_owned() } else { source.to_string() };
+            format!("revision {} ({how}, by {author} on {node})", change.number)
+        });
+        tracing::info!(by = response.superseded_by, "the unedited cluster file is superseded");
     }
+    if !member.has_quorum() {
+        response.warnings.push(format!(
+            "this node has no quorum, so the cluster may have a later revision than {}",
+            compared.state.revision
+        ));
+    }
+    response
 }
 
 /// Waits for an election to end, and for a voter that may have been restored to hear its partner.

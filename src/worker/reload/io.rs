@@ -1,4 +1,6 @@
 //! What a reload keeps for later workers.
 
 pub mod agent_file;
+pub mod file_record;
+pub mod memory;
 pub mod records;

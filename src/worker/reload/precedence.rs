@@ -1,37 +1,30 @@
-//! Decides whether a director's cluster file is an edit that should go into force.
+//! Decides whether a director's cluster file goes into force.
 //!
-//! A reload puts an edited file in force, or fails and says why. A file that nobody has edited never
-//! overrides the cluster.
+//! A start applies an edited file only if the cluster has no configuration yet, or once every
+//! director that has a `cluster_file` has been heard with the same one. It never undoes a change by
+//! command or a rollback. A reload applies an edited file or fails, and leaves an unedited one.
 
 use lvs_model::{
+    NodeName,
     config::cluster,
     short_digest,
-    state::{ChangeSource, ClusterState, Revision, RuleSet, diff},
+    state::{
+        ChangeSource, ClusterState, FileRecord, FileVersion, Revision, RevisionStanding, RuleSet,
+    },
 };
-use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 /// The message of a revision that a reload or a start has made.
 pub const LOADED: &str = "loaded from `cluster_file`";
 
-/// This director's file when it was last seen in force, whoever put it there.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct FileRecord {
-    /// The digest of its text, whose meaning may change with a release.
-    digest: String,
-    /// The revision at which it was first seen in force, or at which a director loaded it again.
-    revision: u64,
-    /// The digest of its configuration, which ignores comments. Version 0.5.0 does not write it.
-    configuration: Option<String>,
-    /// The same for the file before it.
-    previous: Option<String>,
-}
-
-/// A parsed cluster file.
-pub struct CandidateFile {
-    /// The configuration that the cluster would have with it.
-    pub rules: RuleSet,
-    digest: String,
-    configuration: String,
+/// The reason for loading a file. Nobody attends a start or a retry, so each holds only until
+/// someone else changes the revision at which it began.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Occasion {
+    Start(u64),
+    Reload,
+    /// Of a reload that found no quorum.
+    Retry(u64),
 }
 
 /// How a file relates to the cluster's configuration.
@@ -40,108 +33,194 @@ pub enum FileState {
     InForce,
     /// Only the cluster has changed.
     Unedited,
-    /// Only the file has changed, so even a start applies it.
+    /// The cluster has never had it.
     Edited,
-    /// Both may have changed, so only a reload applies it.
-    Diverged,
-    /// The cluster has had the file and has moved on, so only `apply` does. The revision is unknown
-    /// if the history is too short to tell.
-    Outdated(Option<u64>),
+    /// The director's file from before its last edit.
+    Reverted,
+    /// This earlier revision: a revert of several edits, or the file of an old disk.
+    Older(u64),
+    /// This revision, which the cluster has had and left while the director lagged.
+    Outdated(u64),
 }
 
-impl CandidateFile {
-    pub fn new(state: &ClusterState, parsed: RuleSet, digest: String) -> Self {
+/// The reason why an edited file is not applied.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Obstacle {
+    /// It is this revision, and would undo later ones.
+    Outdated(u64),
+    MayUndoChanges,
+    /// These directors have not been heard with it.
+    Unheard(Vec<NodeName>),
+}
+
+/// A director's file beside one state of the cluster.
+pub struct Comparison {
+    pub result: FileState,
+    pub state: Arc<ClusterState>,
+    /// The configuration that the cluster would have with the file.
+    pub rules: RuleSet,
+    /// The director's record, brought up to date.
+    pub record: FileRecord,
+    me: NodeName,
+    file: FileVersion,
+    /// The newest revision with the configuration of an edited file.
+    last_in_force: Option<u64>,
+}
+
+impl Comparison {
+    /// `text` is the digest of the file that has been `parsed`.
+    pub fn new(
+        state: Arc<ClusterState>,
+        me: NodeName,
+        stored: FileRecord,
+        (parsed, text): (RuleSet, String),
+    ) -> Self {
         let rules = state.with_members(parsed);
-        Self { configuration: digest_of(&rules), rules, digest }
+        let file = FileVersion { text, configuration: digest_of(&rules), revision: state.revision };
+        let record = FileRecord { has_no_file: false, ..catch_up(stored, &state, &me) };
+        let result = FileState::InForce;
+        let mut comparison = Self { result, state, rules, record, me, file, last_in_force: None };
+        comparison.result = comparison.classify();
+        comparison.update_record();
+        comparison
     }
 
-    pub fn compare(&self, state: &ClusterState, record: Option<&FileRecord>) -> FileState {
-        match record {
-            _ if self.rules == *state.rules => FileState::InForce,
-            _ if is_blank(state) => FileState::Edited,
-            Some(record) if self.is_recorded(record) => FileState::Unedited,
-            Some(record) => self.compare_edit(state, record),
-            None => self.compare_without_record(state),
+    /// Why a file that is neither in force nor unedited must stay out.
+    pub fn obstacle(&self, occasion: Occasion) -> Option<Obstacle> {
+        if is_blank(&self.state) {
+            return None;
+        }
+        let unheard = self.unheard();
+        match (self.result, occasion) {
+            (FileState::Outdated(revision), _) => Some(Obstacle::Outdated(revision)),
+            (FileState::Older(revision), _) if !unheard.is_empty() => {
+                Some(Obstacle::Outdated(revision))
+            }
+            (_, Occasion::Start(since) | Occasion::Retry(since)) if self.is_overtaken(since) => {
+                Some(Obstacle::MayUndoChanges)
+            }
+            (_, Occasion::Start(_)) if self.may_undo_command() => Some(Obstacle::MayUndoChanges),
+            (_, Occasion::Start(_)) if !unheard.is_empty() => Some(Obstacle::Unheard(unheard)),
+            (_, Occasion::Start(_) | Occasion::Reload | Occasion::Retry(_)) => None,
         }
     }
 
-    fn compare_edit(&self, state: &ClusterState, record: &FileRecord) -> FileState {
-        // Version 0.5.0 recorded no configuration, and may have refused this very edit.
-        let has_recorded_file = record.configuration == Some(digest_of(&state.rules));
-        // The edit may build on what a rollback has rejected.
-        let is_rolled_back = state
-            .revisions
-            .iter()
-            .any(|kept| kept.number > record.revision && kept.note.source.rollback_to().is_some());
-        // A trial by command that was taken back, or a revert that follows a rollback.
-        let is_deliberate = |replaced| {
-            !was_loaded(state, replaced) && (has_recorded_file || self.is_previous(record))
-        };
-        match self.last_in_force(state, record.revision) {
-            None if has_recorded_file && !is_rolled_back => FileState::Edited,
-            None => FileState::Diverged,
-            Some(replaced) if is_deliberate(replaced) => FileState::Diverged,
-            Some(replaced) => FileState::Outdated(Some(replaced)),
+    fn classify(&mut self) -> FileState {
+        if self.rules == *self.state.rules {
+            return FileState::InForce;
+        }
+        if is_blank(&self.state) {
+            return FileState::Edited;
+        }
+        if self.record.loaded.is_none() {
+            // A new director's file is no edit if another director has loaded it.
+            self.record.loaded = self.loaded_by_another().cloned();
+        }
+        let mut own = self.record.clone();
+        if let Some(trial) = own.trial.take() {
+            own.load(trial);
+        }
+        if own.loaded.as_ref().is_some_and(|loaded| loaded.is_same(&self.file)) {
+            return FileState::Unedited;
+        }
+        let earlier = self.state.rules_back().find(|(_, rules)| *rules == self.rules);
+        self.last_in_force = earlier.map(|(revision, _)| revision);
+        let is_late = self.loaded_by_another().is_some_and(|it| it.revision > own.loaded_at());
+        let is_revert = own.previous.as_ref() == Some(&self.file.configuration) && !is_late;
+        match self.last_in_force {
+            _ if is_revert => FileState::Reverted,
+            None => FileState::Edited,
+            Some(revision) if revision < own.loaded_at() => FileState::Older(revision),
+            Some(revision) => FileState::Outdated(revision),
         }
     }
 
-    /// A reinstalled director knows only the history.
-    fn compare_without_record(&self, state: &ClusterState) -> FileState {
-        if let Some(replaced) = self.last_in_force(state, 0) {
-            return FileState::Outdated(Some(replaced));
-        }
-        let keeps_commands = was_loaded(state, state.revision) && !self.undoes_command(state);
-        let is_history_whole = state.oldest_revision() == 0;
-        match (keeps_commands, is_history_whole) {
-            (true, true) => FileState::Edited,
-            (true, false) | (false, true) => FileState::Diverged,
-            (false, false) => FileState::Outdated(None),
+    fn update_record(&mut self) {
+        let file = self.file.clone();
+        let was_edited = self.record.heard.take().is_some();
+        let loaded = self.record.loaded.as_ref().filter(|loaded| loaded.is_same(&file));
+        let known = loaded.map(|loaded| FileVersion { revision: loaded.revision, ..file.clone() });
+        let is_pending = self.state.revisions.unconfirmed.is_some();
+        // A rollback to this file does not load it, or the rejected one would look like a revert.
+        let is_loaded_again = was_edited || last_change(&self.state).is_some_and(is_load);
+        match (self.result, known) {
+            (FileState::InForce, None) if is_pending => self.record.trial = Some(file),
+            (FileState::InForce, Some(known)) if !is_loaded_again => self.record.load(known),
+            (FileState::InForce, _) => self.record.load(file),
+            (FileState::Unedited, known) => {
+                self.record.loaded = known.or(self.record.loaded.take());
+                if self.others().any(|(_, other)| self.is_heard(other)) {
+                    self.record.heard = Some(file);
+                }
+            }
+            (_, _) => self.record.heard = Some(file),
         }
     }
 
-    /// The newest revision with this configuration, from revision `since` on.
-    fn last_in_force(&self, state: &ClusterState, since: u64) -> Option<u64> {
-        let mut history = state.rules_back().take_while(|(revision, _)| *revision >= since);
-        history.find(|(_, rules)| *rules == self.rules).map(|(revision, _)| revision)
+    /// The other directors that have a `cluster_file`, or may have one.
+    fn others(&self) -> impl Iterator<Item = (&NodeName, Option<&FileRecord>)> {
+        let names = self.state.directors().map(|node| &node.name).filter(|name| **name != self.me);
+        let records = names.map(|name| (name, self.state.files.get(name)));
+        records.filter(|(_, record)| !record.is_some_and(|record| record.has_no_file))
     }
 
-    /// True if the file reverses a change by command, which a later file may have included.
-    fn undoes_command(&self, state: &ClusterState) -> bool {
-        let planned = diff(&state.rules, &self.rules);
-        let mut changes = state.rules_back().zip(state.rules_back().skip(1));
-        changes.any(|((revision, after), (_, before))| {
-            !was_loaded(state, revision)
-                && diff(&after, &before).iter().any(|reversal| planned.contains(reversal))
+    fn is_heard(&self, record: Option<&FileRecord>) -> bool {
+        let heard = record.and_then(|record| record.heard.as_ref());
+        heard.is_some_and(|it| it.revision == self.state.revision && it.is_same(&self.file))
+    }
+
+    fn unheard(&self) -> Vec<NodeName> {
+        let unheard = self.others().filter(|(_, record)| !self.is_heard(*record));
+        unheard.map(|(name, _)| name.clone()).collect()
+    }
+
+    fn loaded_by_another(&self) -> Option<&FileVersion> {
+        let loaded = self.others().filter_map(|(_, record)| record?.loaded.as_ref());
+        loaded.filter(|loaded| loaded.is_same(&self.file)).max_by_key(|loaded| loaded.revision)
+    }
+
+    fn is_overtaken(&self, since: u64) -> bool {
+        changes_after(&self.state, since)
+            .any(|change| !is_load(change) || change.note.node != self.me)
+    }
+
+    /// True if a command has changed the configuration since a director's file last had it, or
+    /// since the cluster last had this file.
+    fn may_undo_command(&self) -> bool {
+        let records = self.others().filter_map(|(_, record)| record);
+        let loaded_at = records.chain([&self.record]).map(FileRecord::loaded_at).max();
+        let since = loaded_at.unwrap_or(0).min(self.last_in_force.unwrap_or(u64::MAX));
+        let Ok(then) = self.state.rules_at(since) else { return true };
+        let is_taken_back = then == *self.state.rules;
+        changes_after(&self.state, since).any(|change| match change.note.source {
+            _ if is_load(change) => false,
+            ChangeSource::File | ChangeSource::Edit { .. } => !is_taken_back,
+            // The edit may build on what a rollback has rejected.
+            _ => true,
         })
     }
+}
 
-    fn is_recorded(&self, record: &FileRecord) -> bool {
-        record.digest == self.digest || record.configuration.as_ref() == Some(&self.configuration)
-    }
-
-    /// True if this is the director's file from before its last edit.
-    pub fn is_previous(&self, record: &FileRecord) -> bool {
-        record.previous.as_ref() == Some(&self.configuration)
-    }
-
-    /// The record of this file, which is unedited or else in force at `revision`.
-    pub fn record(
-        &self,
-        state: &ClusterState,
-        old: Option<&FileRecord>,
-        revision: u64,
-    ) -> FileRecord {
-        let digest = self.digest.clone();
-        let configuration = Some(self.configuration.clone());
-        if let Some(same) = old.filter(|old| self.is_recorded(old)) {
-            // After a rollback to it, the rejected file must still count as outdated.
-            let is_loaded_again = self.rules == *state.rules && was_loaded(state, revision);
-            let revision = if is_loaded_again { revision } else { same.revision };
-            return FileRecord { digest, revision, configuration, ..same.clone() };
+/// Adds what the history says: how a trial has ended, and a load that was not recorded.
+fn catch_up(mut record: FileRecord, state: &ClusterState, me: &NodeName) -> FileRecord {
+    if let Some(trial) = record.trial.take() {
+        match state.standing(trial.revision) {
+            RevisionStanding::Pending(_) => record.trial = Some(trial),
+            RevisionStanding::Settled => record.load(trial),
+            RevisionStanding::Undone { .. } => {}
         }
-        let previous = old.and_then(|old| old.configuration.clone());
-        FileRecord { digest, revision, configuration, previous }
     }
+    for change in changes_after(state, record.loaded_at()) {
+        let revision = change.number;
+        if is_load(change)
+            && change.note.node == *me
+            && let Ok(rules) = state.rules_at(revision)
+        {
+            let configuration = digest_of(&rules);
+            record.load(FileVersion { text: String::new(), configuration, revision });
+        }
+    }
+    record
 }
 
 /// An export omits the members that pools select.
@@ -149,13 +228,25 @@ fn digest_of(rules: &RuleSet) -> String {
     short_digest(&cluster::to_toml(rules))
 }
 
-/// True if the configuration of `revision` came from a director's file, and not from a command.
-pub fn was_loaded(state: &ClusterState, revision: u64) -> bool {
-    let is_change = |kept: &&Revision| {
-        !matches!(kept.note.source, ChangeSource::Labels { .. } | ChangeSource::Recovery { .. })
-    };
-    let change = state.revisions.iter().filter(is_change).rfind(|kept| kept.number <= revision);
-    change.is_some_and(|change| change.note.message.as_deref() == Some(LOADED))
+/// The later revisions that have changed what a file can say, oldest first.
+fn changes_after(state: &ClusterState, revision: u64) -> impl Iterator<Item = &Revision> {
+    state.revisions.iter().filter(move |kept| {
+        kept.number > revision
+            && !matches!(
+                kept.note.source,
+                ChangeSource::Labels { .. } | ChangeSource::Recovery { .. }
+            )
+    })
+}
+
+/// The revision that has made the configuration in force.
+pub fn last_change(state: &ClusterState) -> Option<&Revision> {
+    changes_after(state, 0).last()
+}
+
+/// True if the change came from a director's file, and not from a command.
+pub fn is_load(change: &Revision) -> bool {
+    change.note.message.as_deref() == Some(LOADED)
 }
 
 /// True if the cluster has never had a configuration. Labels make revisions too.

@@ -10,7 +10,7 @@ pub enum FileProblemCause {
     Edited,
     /// The cluster file is unchanged, but the cluster has another configuration.
     Superseded,
-    /// The cluster file would undo later changes, so no reload applies it.
+    /// The cluster file is an earlier revision, and no revert.
     Outdated,
     Failed(AdminError),
 }

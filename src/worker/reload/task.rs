@@ -2,8 +2,10 @@
 //! in force.
 
 use super::{
-    cluster_file_io::{ClusterFile, Occasion, POLL, QUORUM_WAIT},
-    precedence::{FileState, is_blank, was_loaded},
+    cluster_file_io::{ClusterFile, POLL, QUORUM_WAIT},
+    io::file_record,
+    pending::PendingLoad,
+    precedence::{FileState, Occasion, is_blank},
     problem::{FileProblemCause, not_loaded},
     roles_io,
     settings_io::LoadedSettings,
@@ -17,8 +19,11 @@ use lvs_base::{
     budget::CpuBudget,
     tasks::{blocking, sleep_until_some},
 };
-use lvs_model::{Role, Severity, state::RuleSet};
-use std::{path::Path, sync::Arc, time::Duration};
+use lvs_model::{
+    Level, NodeName, Role, Severity,
+    state::{ClusterState, FileRecord, RuleSet},
+};
+use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 use tokio::{
     sync::{Notify, mpsc, watch},
     time::{Instant, sleep, sleep_until},
@@ -34,16 +39,24 @@ const AGENT: &str = "lvs-agent";
 /// The author of a reload by signal, which counts as a command when two states compete.
 const SIGNAL: &str = "SIGHUP";
 
-/// The inputs of a comparison: the file's digest, and the version of the configuration.
-type ComparisonKey = (String, Option<u64>);
+/// The parts of the state with which a cluster file is compared.
+#[derive(Clone, PartialEq)]
+struct Basis {
+    rules_version: u64,
+    is_confirmed: bool,
+    level: Level,
+    files: BTreeMap<NodeName, FileRecord>,
+}
 
-/// A reload that found no quorum. A handler that runs only when a file changes does not repeat it.
-struct UnfinishedReload {
-    author: String,
-    /// Of the cluster file, if there is one.
-    digest: Option<String>,
-    /// The cluster's revision at that time.
-    revision: u64,
+impl Basis {
+    fn of(state: &ClusterState) -> Self {
+        Self {
+            rules_version: state.rules_version(),
+            is_confirmed: state.revisions.unconfirmed.is_none(),
+            level: state.level,
+            files: state.files.clone(),
+        }
+    }
 }
 
 pub struct Reloader {
@@ -54,13 +67,14 @@ pub struct Reloader {
     reread: Arc<Notify>,
     /// The next attempt to load the cluster file, after a start or a reload without a quorum.
     start_at: Option<Instant>,
-    unfinished: Option<UnfinishedReload>,
+    pending: Option<PendingLoad>,
     /// The error of the last attempt, while a file differs.
     failure: Option<AdminError>,
-    /// Spares the parsing of an unchanged cluster file.
-    last_comparison: Option<(ComparisonKey, Option<FileProblemCause>)>,
-    /// The last revision that the cluster file could have become.
-    seen_revision: Option<u64>,
+    /// Spares the parsing of an unchanged cluster file, which is given by its digest.
+    last_comparison: Option<(String, Basis, Option<FileProblemCause>)>,
+    seen: Option<Basis>,
+    /// The next comparison comes as soon as its budget allows, and after at least this time.
+    interval: Duration,
     compared_at: Instant,
     compare_time: Duration,
 }
@@ -78,10 +92,11 @@ impl Reloader {
             stage,
             reread,
             start_at: None,
-            unfinished: None,
+            pending: None,
             failure: None,
             last_comparison: None,
-            seen_revision: None,
+            seen: None,
+            interval: COMPARE_INTERVAL,
             compared_at: Instant::now(),
             compare_time: Duration::ZERO,
         }
@@ -94,16 +109,16 @@ impl Reloader {
     }
 
     async fn serve(mut self, mut requests: mpsc::Receiver<ReloadRequest>, signalled: &Notify) {
+        let digest = self.digest_on_disk().await;
+        self.set_pending(PendingLoad::inherit(&self.settings.file.pending, digest));
         loop {
-            let pause = COMPARE_INTERVAL.max(COMPARE_BUDGET.pause_after(self.compare_time));
+            let pause = self.interval.max(COMPARE_BUDGET.pause_after(self.compare_time));
             // All arms are cancel-safe. A start comes before any reload of that member.
             tokio::select! {
                 biased;
                 Ok(()) = self.stage.changed() => self.schedule_start(),
                 () = sleep_until_some(self.start_at) => self.start().await,
-                revision = next_revision(&self.agent, self.seen_revision) => {
-                    self.notice_revision(revision).await;
-                }
+                basis = next_basis(&self.agent, self.seen.as_ref()) => self.notice(basis).await,
                 () = signalled.notified() => drop(self.reload(SIGNAL).await),
                 Some(request) = requests.recv() => self.answer(request).await,
                 () = sleep_until(self.compared_at + pause) => self.compare().await,
@@ -123,6 +138,8 @@ impl Reloader {
             ReloadRequest::KeepEdit(reply) => {
                 let file = self.settings.file.clone();
                 blocking(move || file.keep_edit()).await;
+                // This worker must not write it again before it ends.
+                std::mem::take(&mut self.settings.file.pending).write("");
                 let _ = reply.send(Ok(()));
             }
             ReloadRequest::Compare(reply) => {
@@ -135,20 +152,35 @@ impl Reloader {
     }
 
     /// `apply` or another director may have put an edit of this director's file in force. That must
-    /// be recorded at once, or its revert would look like an unedited file.
-    async fn notice_revision(&mut self, revision: u64) {
-        self.seen_revision = Some(revision);
-        let Some(path) = self.settings.current().cluster_file.clone() else { return };
-        let Ok(file) = ClusterFile::read(&path).await else { return };
+    /// be recorded at once, or its revert would look like an unedited file. Another director may
+    /// also be waiting to hear of this file, or have reported the one that a start here waits for.
+    async fn notice(&mut self, basis: Basis) {
+        let config = self.settings.current();
+        let is_asked = config.roles.has(Role::Director) && !basis.files.is_empty();
+        self.seen = Some(basis);
+        if self.pending.is_some() && self.start_at.is_none() {
+            self.schedule_start();
+        }
+        let on_disk = self.digest_on_disk().await;
         let is_recorded = matches!(
             &self.last_comparison,
-            Some(((digest, ..), None | Some(FileProblemCause::Superseded))) if *digest == file.digest
+            Some((digest, _, None | Some(FileProblemCause::Superseded))) if Some(digest) == on_disk.as_ref()
         );
-        let is_from_file =
-            self.agent.member().is_ok_and(|member| was_loaded(&member.state(), revision));
-        if is_from_file || !is_recorded {
+        if on_disk.is_some() && !is_recorded {
             self.compare().await;
+        } else if is_recorded || is_asked {
+            self.interval = Duration::ZERO;
         }
+    }
+
+    fn set_pending(&mut self, load: Option<PendingLoad>) {
+        PendingLoad::bequeath(load.as_ref(), &self.settings.file.pending);
+        self.pending = load;
+    }
+
+    async fn digest_on_disk(&self) -> Option<String> {
+        let path = self.settings.current().cluster_file.clone()?;
+        ClusterFile::read(&path).await.ok().map(|file| file.digest)
     }
 
     /// The member, once it has the cluster's state and knows its own interfaces.
@@ -174,7 +206,6 @@ impl Reloader {
     fn schedule_start(&mut self) {
         let is_director = self.settings.current().roles.has(Role::Director);
         self.start_at = (is_director && self.agent.member().is_ok()).then(Instant::now);
-        self.unfinished.take_if(|_| self.start_at.is_none());
     }
 
     async fn start(&mut self) {
@@ -183,36 +214,48 @@ impl Reloader {
             self.start_at = Some(Instant::now() + POLL);
             return;
         };
-        let failure = self.apply_unattended(&member).await.err();
+        let is_blank = is_blank(&member.state());
+        let load = if is_blank {
+            Some(PendingLoad { digest: self.digest_on_disk().await, ..PendingLoad::default() })
+        } else {
+            self.pending.clone()
+        };
+        let Some(load) = load else { return self.compare().await };
+        let failure = self.apply_unattended(&member, load).await.err();
         if let Some(error) = &failure {
             if self.failure != failure {
                 tracing::warn!(error = details(error), "cannot load the cluster file");
             }
             // A new cluster serves nothing without the file, and may lack only a member.
-            let is_transient = matches!(error, AdminError::NoQuorum(_) | AdminError::Timeout(_));
-            if is_transient || is_blank(&member.state()) {
+            if is_transient(error) || is_blank {
                 self.start_at = Some(Instant::now() + START_RETRY);
             }
         }
-        self.unfinished.take_if(|_| self.start_at.is_none());
         self.finish(failure).await;
     }
 
-    /// Finishes a reload that found no quorum, or else does what a start does.
-    async fn apply_unattended(&self, member: &Member) -> Result<(), AdminError> {
+    /// Finishes a start, or a reload that found no quorum. It stays pending while it fails.
+    async fn apply_unattended(
+        &mut self,
+        member: &Member,
+        mut load: PendingLoad,
+    ) -> Result<(), AdminError> {
+        let occasion = load.attempt(member.state().revision);
+        self.set_pending(Some(load.clone()));
         let config = self.settings.current();
-        let file = parse_cluster_file(config.cluster_file.as_deref()).await?;
-        let state = member.state();
-        let (occasion, author) = match self.unfinished.as_ref().filter(|_| !is_blank(&state)) {
-            // Nobody has asked for this edit, which may be incomplete.
-            Some(reload) if reload.digest != digest_of(file.as_ref()) => {
+        let mut file = parse_cluster_file(config.cluster_file.as_deref()).await?;
+        if load.digest != digest_of(file.as_ref()) {
+            file = None;
+            if load.author.is_some() {
+                self.set_pending(None);
                 let why = "it was edited again after a reload that found no quorum";
                 return Err(AdminError::Refused(why.to_owned()));
             }
-            Some(reload) => (Occasion::Retry(reload.revision), &*reload.author),
-            None => (Occasion::Start, AGENT),
-        };
-        self.change_cluster(member, file, occasion, author).await.map(drop)
+        }
+        self.change_cluster(member, file, occasion, load.author.as_deref().unwrap_or(AGENT))
+            .await?;
+        self.set_pending(None);
+        Ok(())
     }
 
     async fn reload(&mut self, author: &str) -> Result<ReloadResponse, AdminError> {
@@ -237,24 +280,30 @@ impl Reloader {
         let file = parse_cluster_file(edited.config.cluster_file.as_deref()).await?;
         self.record_roles().await;
         let agent_file_changed = self.settings.load(&edited, &stage).await?;
-        let mut response = ReloadResponse::default();
-        if let Some(member) = member {
-            let digest = digest_of(file.as_ref());
-            let revision = member.state().revision;
-            let result = self.change_cluster(&member, file, Occasion::Reload, author).await;
-            if matches!(result, Err(AdminError::NoQuorum(_))) {
-                self.unfinished =
-                    Some(UnfinishedReload { author: author.to_owned(), digest, revision });
-                self.schedule_start();
-            }
-            response = result?;
-            if self.unfinished.take().is_some() {
-                self.start_at = None;
-            }
-        } else {
+        let digest = digest_of(file.as_ref());
+        let Some(member) = member else {
+            self.set_pending(Some(PendingLoad { digest, ..PendingLoad::default() }));
             self.schedule_start();
-            response.cluster_file = file.map(|_| ClusterFileOutcome::Waiting);
+            let cluster_file = file.map(|_| ClusterFileOutcome::Waiting);
+            return Ok(ReloadResponse { agent_file_changed, cluster_file, ..Default::default() });
+        };
+        let revision = Some(member.state().revision);
+        let result = self.change_cluster(&member, file, Occasion::Reload, author).await;
+        let pending = match &result {
+            Err(error) if is_transient(error) => {
+                Some(PendingLoad { author: Some(author.to_owned()), digest, revision })
+            }
+            // A cancelled edit may be in the log already. This file must then revert it.
+            Ok(_) if !member.is_current() => {
+                self.pending.clone().map(|load| PendingLoad { digest, ..load })
+            }
+            Ok(_) | Err(_) => None,
+        };
+        if pending.is_some() {
+            self.schedule_start();
         }
+        self.set_pending(pending);
+        let response = result?;
         Ok(ReloadResponse { agent_file_changed, ..response })
     }
 
@@ -304,10 +353,11 @@ impl Reloader {
             Ok(_) => found.push((agent_file, FileProblemCause::Edited)),
             Err(error) => found.push((agent_file, FileProblemCause::Failed(error))),
         }
-        if let Some(path) = &loaded.cluster_file
-            && let Some(cause) = self.compare_cluster_file(path).await
-        {
-            found.push((path.clone(), cause));
+        self.interval = COMPARE_INTERVAL;
+        if let Some(path) = &loaded.cluster_file {
+            found.extend(self.compare_cluster_file(path).await.map(|cause| (path.clone(), cause)));
+        } else {
+            self.report_no_edit(true).await;
         }
         self.failure.take_if(|_| {
             found.iter().all(|(_, cause)| matches!(cause, FileProblemCause::Superseded))
@@ -326,30 +376,57 @@ impl Reloader {
     }
 
     async fn compare_cluster_file(&mut self, path: &Path) -> Option<FileProblemCause> {
-        let file = match ClusterFile::read(path).await {
-            Ok(file) => file,
-            Err(error) => return Some(FileProblemCause::Failed(error)),
-        };
-        let member = self.informed_member();
-        let version = member.as_ref().map(|member| member.state().rules_version());
-        let inputs = (file.digest.clone(), version);
-        if let Some((compared, cause)) = &self.last_comparison
-            && *compared == inputs
-        {
-            return cause.clone();
+        match self.read_and_compare(path).await {
+            Ok(cause) => cause,
+            Err(error) => {
+                self.report_no_edit(false).await;
+                Some(FileProblemCause::Failed(error))
+            }
         }
-        let cause = match (file.parse().await, member) {
-            (Err(error), _) => Some(FileProblemCause::Failed(error)),
-            (Ok(_), None) => return None,
-            (Ok(rules), Some(member)) => match file.compare(&member, rules).await.result {
-                FileState::InForce => None,
-                FileState::Unedited => Some(FileProblemCause::Superseded),
-                FileState::Edited | FileState::Diverged => Some(FileProblemCause::Edited),
-                FileState::Outdated(_) => Some(FileProblemCause::Outdated),
-            },
+    }
+
+    async fn read_and_compare(
+        &mut self,
+        path: &Path,
+    ) -> Result<Option<FileProblemCause>, AdminError> {
+        let file = ClusterFile::read(path).await?;
+        let member = self.informed_member();
+        let basis = member.as_ref().map(|member| Basis::of(&member.state()));
+        if let Some((digest, compared, cause)) = &self.last_comparison
+            && (digest, Some(compared)) == (&file.digest, basis.as_ref())
+        {
+            return Ok(cause.clone());
+        }
+        let rules = file.parse().await?;
+        let Some((member, basis)) = member.zip(basis) else { return Ok(None) };
+        let (compared, is_stored) = file.compare(&member, rules).await;
+        let cause = match compared.result {
+            FileState::InForce => None,
+            FileState::Unedited => Some(FileProblemCause::Superseded),
+            FileState::Edited | FileState::Reverted => Some(FileProblemCause::Edited),
+            FileState::Older(_) | FileState::Outdated(_) => Some(FileProblemCause::Outdated),
         };
-        self.last_comparison = Some((inputs, cause.clone()));
-        cause
+        self.last_comparison = is_stored.then(|| (file.digest, basis, cause.clone()));
+        self.retry_unless(is_stored);
+        Ok(cause)
+    }
+
+    /// Tells the other directors that this one has no `cluster_file`, or no usable one.
+    async fn report_no_edit(&mut self, has_no_file: bool) {
+        let Some(member) = self.informed_member() else { return };
+        let state = member.state();
+        if state.is_director(member.raft().name()) {
+            let stored = file_record::read(&member, &state).await;
+            let record = FileRecord { has_no_file, heard: None, ..stored };
+            let is_stored = file_record::write(&member, &state, record).await;
+            self.retry_unless(is_stored);
+        }
+    }
+
+    fn retry_unless(&mut self, is_stored: bool) {
+        if !is_stored {
+            self.interval = START_RETRY;
+        }
     }
 }
 
@@ -365,13 +442,18 @@ fn digest_of(file: Option<&(RuleSet, ClusterFile)>) -> Option<String> {
     file.map(|(_, file)| file.digest.clone())
 }
 
-/// Waits for another revision than `seen`; forever outside a cluster.
-async fn next_revision(agent: &Agent, seen: Option<u64>) -> u64 {
+/// True if the change was not made for lack of a quorum, or its outcome is unknown.
+fn is_transient(error: &AdminError) -> bool {
+    matches!(error, AdminError::NoQuorum(_) | AdminError::Timeout(_))
+}
+
+/// Waits for another basis than `seen`; forever outside a cluster.
+async fn next_basis(agent: &Agent, seen: Option<&Basis>) -> Basis {
     let states = agent.member().map(|member| member.raft().state());
     if let Ok(mut states) = states
-        && let Ok(state) = states.wait_for(|state| Some(state.revision) != seen).await
+        && let Ok(state) = states.wait_for(|state| Some(&Basis::of(state)) != seen).await
     {
-        return state.revision;
+        return Basis::of(&state);
     }
     std::future::pending().await
 }

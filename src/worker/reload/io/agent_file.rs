@@ -3,15 +3,14 @@
 //! The file on disk may have an edit that a reload has refused, or that is only half done. So the
 //! guard holds a copy in memory, with which a restarted worker continues.
 
-use lvs_base::{io::inherit, text::Format};
+use super::memory::GuardMemory;
+use lvs_base::text::Format;
 use lvs_model::config::{AgentConfig, LoadError, decode_file, parse_agent, read_agent};
-use rustix::fs::{MemfdFlags, memfd_create};
-use std::{fs::File, io, os::fd::OwnedFd, os::unix::fs::FileExt, path::PathBuf, sync::Arc};
+use std::{io, os::fd::OwnedFd, path::PathBuf, sync::Arc};
 
-/// Names the descriptor of the copy.
+/// These name the descriptors of the copy, and of the pending load.
 const COPY_FD: &str = "LVS_AGENT_SETTINGS_FD";
-/// Ends the text, so that one write replaces it. TOML cannot contain it.
-const END: char = '\0';
+const PENDING_FD: &str = "LVS_AGENT_PENDING_FD";
 
 /// The source of an agent's settings.
 #[derive(Clone, Debug)]
@@ -19,7 +18,9 @@ pub struct SettingsSource {
     pub path: PathBuf,
     /// The option `--socket`.
     socket: Option<PathBuf>,
-    copy: Option<Arc<File>>,
+    copy: GuardMemory,
+    /// The start or reload that is not finished. It is empty in a new guard, which makes a start.
+    pub(crate) pending: GuardMemory,
 }
 
 /// A valid agent.toml.
@@ -30,23 +31,28 @@ pub struct Parsed {
 
 impl SettingsSource {
     pub fn new(path: PathBuf, socket: Option<PathBuf>) -> Self {
-        Self { path, socket, copy: None }
+        Self { path, socket, copy: GuardMemory::default(), pending: GuardMemory::default() }
     }
 
-    /// Creates the empty copy in the guard. Returns it with the variable that passes it on.
-    pub fn create_copy() -> io::Result<(&'static str, Arc<OwnedFd>)> {
-        Ok((COPY_FD, Arc::new(memfd_create("agent.toml", MemfdFlags::CLOEXEC)?)))
+    /// Creates the guard's memory. Returns each descriptor with the variable that passes it on.
+    pub fn create_copy() -> io::Result<Vec<(&'static str, Arc<OwnedFd>)>> {
+        let copy = GuardMemory::create("agent.toml")?;
+        Ok(vec![(COPY_FD, copy), (PENDING_FD, GuardMemory::create("pending")?)])
     }
 
     /// Call this once, at a worker's start.
     #[must_use]
     pub fn with_inherited_copy(self) -> Self {
-        Self { copy: inherit::take(COPY_FD).ok().map(|fd| Arc::new(fd.into())), ..self }
+        Self {
+            copy: GuardMemory::inherit(COPY_FD),
+            pending: GuardMemory::inherit(PENDING_FD),
+            ..self
+        }
     }
 
     /// The settings for a starting process: those of the previous worker, or else those on disk.
     pub fn load(&self) -> Result<AgentConfig, LoadError> {
-        let kept = self.kept_text().and_then(|text| self.parse(text).ok());
+        let kept = self.copy.read().and_then(|text| self.parse(text).ok());
         let parsed = kept.map_or_else(|| self.read(), Ok)?;
         self.keep(&parsed);
         Ok(Arc::unwrap_or_clone(parsed.config))
@@ -60,11 +66,7 @@ impl SettingsSource {
 
     /// Makes the next worker start with these settings.
     pub(crate) fn keep(&self, parsed: &Parsed) {
-        if let Some(copy) = &self.copy
-            && let Err(error) = copy.write_all_at(format!("{}{END}", parsed.text).as_bytes(), 0)
-        {
-            tracing::error!(%error, "a restarted worker may lack the last edit of agent.toml");
-        }
+        self.copy.write(&parsed.text);
     }
 
     /// Makes the next worker start with the file on disk, if that is valid.
@@ -72,13 +74,6 @@ impl SettingsSource {
         if let Ok(parsed) = self.read() {
             self.keep(&parsed);
         }
-    }
-
-    fn kept_text(&self) -> Option<String> {
-        let copy = self.copy.as_ref()?;
-        let mut bytes = vec![0; copy.metadata().ok()?.len().try_into().ok()?];
-        copy.read_exact_at(&mut bytes, 0).ok()?;
-        Some(String::from_utf8_lossy(&bytes).split_once(END)?.0.to_owned())
     }
 
     fn parse(&self, text: String) -> Result<Parsed, LoadError> {
@@ -98,9 +93,8 @@ mod tests {
     #[test]
     fn next_worker_gets_only_an_accepted_edit() {
         let dir = Scratch::new();
-        let copy = File::from(SettingsSource::create_copy().unwrap().1.try_clone().unwrap());
-        let file =
-            SettingsSource { path: dir.path().join("a"), socket: None, copy: Some(copy.into()) };
+        let source = SettingsSource::new(dir.path().join("a"), None);
+        let file = SettingsSource { copy: GuardMemory::for_test(), ..source };
         let write = |node: &str| {
             let text = format!("roles = ['director']\naddress = '192.0.2.11'\nnode = {node}");
             std::fs::write(&file.path, text).unwrap();

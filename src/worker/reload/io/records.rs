@@ -1,5 +1,4 @@
-//! Stores what a director's files said when they were last in force, which tells an edit of a file
-//! from a change of the cluster.
+//! Stores on a director's own disk what its files said when they were last in force.
 
 use crate::lifecycle::member::Member;
 use lvs_base::{errors::with_sources, io::write_behind, tasks::blocking};

@@ -1,183 +1,374 @@
-//! Plays random edits, commands, restarts and lost disks on up to three directors. Each reload and
-//! start is judged by what the operator has done, without a look at the record.
+//! Plays random edits, commands and faults on up to three directors, and judges each start and
+//! reload by the manual's two rules.
+//!
+//! The judge sees only what an operator could: the files on the disks, the changes, and which
+//! machines run. It reads no record, and has no notion of an outdated file.
 
 use super::{
-    tests::{blank, commit, version},
+    tests::{By, blank, commit, compare, director, store},
     *,
 };
+use crate::reload::{io::memory::GuardMemory, pending::PendingLoad};
+use lvs_model::state::Command;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
+use std::collections::BTreeSet;
 
-#[derive(Clone, Default)]
-struct Disk {
-    record: Option<FileRecord>,
-    /// For the judge: the director's files that were in force, each with its place in the history.
-    files: Vec<(u16, usize)>,
-}
-
-#[derive(Clone, Default)]
-struct Director {
-    file: u16,
+#[derive(Default)]
+struct Machine {
+    /// `None` for an empty file.
+    file: Option<u16>,
     comment: u32,
     is_running: bool,
-    disk: Disk,
-    backup: Disk,
+    /// Its replica is stalled, so it neither sees nor makes a change.
+    is_disk_full: bool,
+    guard: GuardMemory,
+    /// Every version that its /etc has had.
+    backups: Vec<u16>,
+    facts: Facts,
+}
+
+/// What the judge knows of one machine.
+#[derive(Default)]
+struct Facts {
+    /// Its files that it has seen in force for good, each with its place in the history.
+    loaded: Vec<(u16, usize)>,
+    /// Its file that a change on trial has put in force.
+    trial: Option<u16>,
+    /// The files with which it has run since the last change.
+    shown: BTreeSet<u16>,
+    /// Its file at its last boot, until someone reloads it.
+    booted_with: Option<u16>,
+    /// Somebody has written its file since that was last in force.
+    is_written: bool,
+}
+
+impl Facts {
+    fn past_file(&self, back: usize) -> Option<u16> {
+        let files = self.loaded.iter().map(|(file, _)| *file).chain(self.trial);
+        files.rev().nth(back)
+    }
+
+    fn load(&mut self, file: u16, place: usize) {
+        self.loaded.pop_if(|(last, _)| *last == file);
+        self.loaded.push((file, place));
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Outcome {
     Applied,
+    /// A reload exits with 0.
     Quiet,
     /// A reload fails, and a start warns.
     Refused,
 }
 
-impl Director {
-    /// What the agent does after each revision.
-    fn compare(&mut self, state: &ClusterState) -> FileState {
-        let text = format!("{} {}", self.file, self.comment);
-        let file = CandidateFile::new(state, version(self.file), text);
-        let result = file.compare(state, self.disk.record.as_ref());
-        if matches!(result, FileState::InForce | FileState::Unedited) {
-            self.disk.record = Some(file.record(state, self.disk.record.as_ref(), state.revision));
-        }
-        result
-    }
-
-    fn load(&mut self, state: &ClusterState, is_start: bool) -> Outcome {
-        match self.compare(state) {
-            FileState::InForce | FileState::Unedited => Outcome::Quiet,
-            FileState::Diverged if is_start => Outcome::Refused,
-            FileState::Edited | FileState::Diverged => Outcome::Applied,
-            FileState::Outdated(_) => Outcome::Refused,
-        }
-    }
-
-    fn past_file(&self, back: usize) -> Option<u16> {
-        self.disk.files.iter().nth_back(back).map(|(file, _)| *file)
-    }
-
-    fn note_if_in_force(&mut self, history: &[u16]) {
-        if history.last() == Some(&self.file) && self.past_file(0) != Some(self.file) {
-            self.disk.files.push((self.file, history.len() - 1));
-        }
-    }
-}
-
+#[derive(Default)]
 struct Site {
     state: ClusterState,
-    directors: Vec<Director>,
-    history: Vec<u16>,
-    /// The versions of `history` that came from a director's file.
-    loaded: Vec<Option<u16>>,
+    machines: Vec<Machine>,
+    history: Vec<(u16, By)>,
+    /// The place in the history of the last configuration that a file has had.
+    filed: usize,
+    fresh: u16,
+    starts_applied: usize,
     steps: Vec<String>,
 }
 
+/// The agents.
 impl Site {
-    fn change(&mut self, number: u16, source: ChangeSource, is_loaded: bool) {
-        if self.history.last() == Some(&number) {
-            return;
-        }
-        commit(&mut self.state, number, source, is_loaded);
-        self.history.push(number);
-        self.loaded.push(is_loaded.then_some(number));
-        for director in self.directors.iter_mut().filter(|director| director.is_running) {
-            director.compare(&self.state);
-            director.note_if_in_force(&self.history);
+    fn is_active(&self, index: usize) -> bool {
+        self.machines[index].is_running && !self.machines[index].is_disk_full
+    }
+
+    fn compare(&mut self, index: usize) -> Option<Comparison> {
+        self.observe(index);
+        let Machine { file, comment, .. } = &self.machines[index];
+        let Some(file) = *file else {
+            let stored = self.state.files.get(&director(index)).cloned().unwrap_or_default();
+            store(&mut self.state, index, FileRecord { heard: None, ..stored });
+            return None;
+        };
+        Some(compare(&mut self.state, index, file, &comment.to_string()))
+    }
+
+    fn load(&mut self, index: usize, occasion: Occasion) -> Outcome {
+        let Some(compared) = self.compare(index) else { return Outcome::Refused };
+        let file = self.machines[index].file.unwrap();
+        let is_blocked = self.is_on_trial() && self.history[self.history.len() - 2].0 != file;
+        match compared.result {
+            FileState::InForce | FileState::Unedited => Outcome::Quiet,
+            _ if is_blocked || compared.obstacle(occasion).is_some() => Outcome::Refused,
+            _ => Outcome::Applied,
         }
     }
 
-    fn load(&mut self, index: usize, is_start: bool) {
-        let director = &mut self.directors[index];
-        director.is_running = true;
-        director.note_if_in_force(&self.history);
-        let outcome = director.load(&self.state, is_start);
-        let file = director.file;
-        if let Some(rule) = self.broken_rule(&self.directors[index], outcome, is_start) {
-            panic!("{rule}, but the outcome is {outcome:?}: {}", self.steps.join("; "));
+    fn digest(&self, index: usize) -> Option<String> {
+        let Machine { file, comment, .. } = &self.machines[index];
+        file.map(|file| format!("{file} {comment}"))
+    }
+
+    fn start_worker(&mut self, index: usize) {
+        let memory = &self.machines[index].guard;
+        PendingLoad::bequeath(PendingLoad::inherit(memory, self.digest(index)).as_ref(), memory);
+    }
+
+    fn boot(&mut self, index: usize) {
+        let machine = &mut self.machines[index];
+        machine.is_running = true;
+        machine.guard = GuardMemory::for_test();
+        machine.facts.booted_with = machine.file;
+        self.start_worker(index);
+        self.settle();
+    }
+
+    /// Every agent looks at its file, and goes on with its start, until nothing changes.
+    fn settle(&mut self) {
+        loop {
+            let before = (self.state.revision, self.state.files.clone());
+            for index in 0..self.machines.len() {
+                if self.is_active(index) {
+                    self.compare(index);
+                    self.continue_start(index);
+                }
+            }
+            if before == (self.state.revision, self.state.files.clone()) {
+                return;
+            }
+        }
+    }
+
+    fn continue_start(&mut self, index: usize) {
+        let memory = self.machines[index].guard.clone();
+        let load = PendingLoad::inherit(&memory, None);
+        let Some(mut load) = load.filter(|load| load.digest == self.digest(index)) else {
+            return PendingLoad::bequeath(None, &memory);
+        };
+        let outcome = self.load(index, load.attempt(self.state.revision));
+        PendingLoad::bequeath((outcome == Outcome::Refused).then_some(&load), &memory);
+        if outcome == Outcome::Applied {
+            self.judge_start(index);
+            self.starts_applied += 1;
+            self.change(self.machines[index].file.unwrap(), By::Load(index));
+        }
+    }
+
+    fn reload(&mut self, index: usize) {
+        self.settle();
+        let outcome = self.load(index, Occasion::Reload);
+        self.judge_reload(index, outcome);
+        if self.machines[index].file.is_some() {
+            PendingLoad::bequeath(None, &self.machines[index].guard);
+            self.machines[index].facts.booted_with = None;
         }
         if outcome == Outcome::Applied {
-            self.change(file, ChangeSource::File, true);
+            self.change(self.machines[index].file.unwrap(), By::Load(index));
+        }
+    }
+}
+
+/// The judge.
+impl Site {
+    fn in_force(&self) -> Option<u16> {
+        self.history.last().map(|(number, _)| *number)
+    }
+
+    fn is_on_trial(&self) -> bool {
+        self.state.revisions.unconfirmed.is_some()
+    }
+
+    fn require(&self, holds: bool, rule: &str) {
+        assert!(holds, "{rule}: {}", self.steps.join("; "));
+    }
+
+    fn observe(&mut self, index: usize) {
+        let Some(file) = self.machines[index].file else { return };
+        let (in_force, is_on_trial) = (self.in_force(), self.is_on_trial());
+        let facts = &mut self.machines[index].facts;
+        facts.shown.insert(file);
+        if in_force != Some(file) {
+            return;
+        }
+        let place = self.history.len() - 1;
+        let is_new = facts.loaded.last().is_none_or(|(last, _)| *last != file);
+        if is_new && is_on_trial {
+            facts.trial = Some(file);
+        } else if is_new || std::mem::take(&mut facts.is_written) {
+            facts.load(file, place);
+            self.filed = place;
+        } else if matches!(self.history[place].1, By::Load(_)) {
+            facts.load(file, place);
         }
     }
 
-    fn broken_rule(&self, director: &Director, outcome: Outcome, is_start: bool) -> Option<&str> {
-        let is_edited = director.past_file(0) != Some(director.file);
-        let is_revert = director.past_file(1) == Some(director.file);
-        let is_reinstalled = director.disk.files.is_empty();
-        let is_current = director.past_file(0) == self.history.last().copied();
-        let since = director.disk.files.last().map_or(0, |(_, place)| *place);
-        let is_late = self.history[since..].contains(&director.file);
-        let was_obeyed = self.loaded[since..].contains(&Some(director.file));
-        let undoes_command = self.loaded.last() == Some(&None) && (is_late || !is_current);
-        let rules = match outcome {
-            Outcome::Quiet => vec![(is_edited, "an edit is never ignored")],
-            Outcome::Applied => vec![
-                (!is_edited, "an unedited file never overrides the cluster"),
-                (is_start && undoes_command, "a start undoes no command"),
-                (is_start && !is_current && !is_reinstalled, "a start undoes no other file"),
-                (is_late && !is_current && !is_revert, "a late file undoes nothing"),
-            ],
-            Outcome::Refused => vec![
-                (!is_edited, "an unedited file is no fault"),
-                (!is_start && is_revert && !was_obeyed, "the way back is never blocked"),
-                (!is_start && !is_late, "a reload applies a new file"),
-                (is_current && since + 1 == self.history.len(), "a start applies a plain edit"),
-            ],
+    fn change(&mut self, number: u16, by: By) {
+        if self.in_force() == Some(number) {
+            return;
+        }
+        commit(&mut self.state, number, by);
+        self.history.push((number, by));
+        for machine in &mut self.machines {
+            machine.facts.shown.clear();
+            machine.facts.trial = None;
+        }
+        if let By::Load(index) = by {
+            self.filed = self.history.len() - 1;
+            self.machines[index].facts.load(number, self.filed);
+        }
+    }
+
+    fn confirm(&mut self) {
+        self.state.apply(&Command::Confirm { revision: self.state.revision }).unwrap();
+        for machine in &mut self.machines {
+            if let Some(file) = machine.facts.trial.take() {
+                self.filed = self.history.len() - 1;
+                machine.facts.load(file, self.filed);
+            }
+        }
+    }
+
+    /// Judges a start that applies its file.
+    fn judge_start(&self, index: usize) {
+        let Machine { file, facts, .. } = &self.machines[index];
+        self.require(facts.booted_with == *file, "only a start applies a file unasked");
+        if self.history.is_empty() {
+            return;
+        }
+        let is_everywhere = self.machines.iter().all(|it| it.facts.shown.contains(&file.unwrap()));
+        self.require(is_everywhere, "every director has been heard with the file");
+        self.require(facts.past_file(0) != *file, "a start applies only an edited file");
+        let unfiled = &self.history[self.filed + 1..];
+        self.require(
+            unfiled.iter().all(|(_, by)| *by != By::Rollback),
+            "a start undoes no rollback",
+        );
+        self.require(
+            self.in_force() == Some(self.history[self.filed].0),
+            "a start undoes no command",
+        );
+    }
+
+    fn judge_reload(&self, index: usize, outcome: Outcome) {
+        let Machine { file, facts, .. } = &self.machines[index];
+        let Some(number) = *file else {
+            return self.require(outcome == Outcome::Refused, "an empty file is refused");
         };
-        rules.into_iter().find(|(is_broken, _)| *is_broken).map(|(_, rule)| rule)
+        if self.in_force() == *file || facts.past_file(0) == *file {
+            return self.require(outcome == Outcome::Quiet, "an unedited file changes nothing");
+        }
+        self.require(outcome != Outcome::Quiet, "a reload is never silent about an edit");
+        let since = facts.loaded.last().map_or(0, |(_, place)| *place);
+        let is_repeated = self.machines.iter().any(|other| {
+            other.facts.loaded.last().is_some_and(|(had, place)| *had == number && *place > since)
+        });
+        let is_revert = facts.past_file(1) == *file;
+        let is_new = self.history.iter().all(|(had, _)| *had != number);
+        if outcome == Outcome::Refused && !self.is_on_trial() {
+            self.require(!is_new, "a reload applies a new file");
+            self.require(!is_revert || is_repeated, "a revert works");
+        }
+        if outcome == Outcome::Applied && !is_new && !is_revert {
+            let is_everywhere = self.machines.iter().all(|it| it.facts.shown.contains(&number));
+            self.require(is_everywhere, "one old disk does not take the cluster back");
+        }
+    }
+}
+
+/// The operator, and the faults.
+impl Site {
+    fn write(&mut self, index: usize, file: Option<u16>) {
+        let machine = &mut self.machines[index];
+        machine.file = file;
+        machine.backups.extend(file);
+        machine.facts.is_written = true;
+    }
+
+    /// Gives each director a new file and restarts it, which must roll the file out.
+    fn roll_out(&mut self) {
+        let count = self.machines.len();
+        if self.is_on_trial() || !(0..count).all(|index| self.is_active(index)) {
+            return;
+        }
+        let is_plain = matches!(self.history.last(), Some((_, By::Load(_))));
+        self.fresh += 1;
+        let number = 1100 + self.fresh;
+        for index in 0..count {
+            self.write(index, Some(number));
+            self.boot(index);
+        }
+        self.require(!is_plain || self.in_force() == Some(number), "restarts roll an edit out");
     }
 
     fn step(&mut self, random: &mut StdRng) {
-        let steps = "edit edit-all revert comment reload reload reload apply command rollback stop \
-                     start reinstall backup restore";
+        let steps = "edit edit-all edit-all revert comment reload reload reload reload-and-die apply \
+                     command rollback trial confirm fail-verification stop boot boot crash \
+                     roll-out old-etc empty cut fill free wait wait";
         let steps: Vec<&str> = steps.split(' ').collect();
         let step = steps[random.random_range(0..steps.len())];
-        let index = random.random_range(0..self.directors.len());
-        let number = random.random_range(1..=6);
-        self.steps.push(format!("{step} d{index} {number}"));
-        let director = &mut self.directors[index];
-        let file = director.file;
-        match step {
-            "edit" => director.file = number,
-            "edit-all" => self.directors.iter_mut().for_each(|director| director.file = number),
-            "revert" => director.file = director.past_file(1).unwrap_or(file),
-            "comment" => director.comment += 1,
-            "reload" if director.is_running => self.load(index, false),
-            "apply" => self.change(file, ChangeSource::File, false),
-            "command" => self.change(number, ChangeSource::Edit { what: String::new() }, false),
-            "rollback" if self.history.len() > 1 => {
-                let source = ChangeSource::Rollback { to: self.state.revision - 1 };
-                self.change(self.history[self.history.len() - 2], source, false);
+        let index = random.random_range(0..self.machines.len());
+        let number = 1000 + random.random_range(1..=6);
+        self.steps.push(format!("{step} {} {number}", director(index)));
+        let file = self.machines[index].file;
+        let may_change = !self.is_on_trial();
+        let revision = self.state.revision;
+        match (step, file) {
+            ("edit", _) => self.write(index, Some(number)),
+            ("edit-all", _) => (0..self.machines.len()).for_each(|it| self.write(it, Some(number))),
+            ("revert", _) => self.write(index, self.machines[index].facts.past_file(1).or(file)),
+            ("comment", _) => self.machines[index].comment += 1,
+            ("reload" | "reload-and-die", _) if self.is_active(index) => self.reload(index),
+            ("apply", Some(file)) if may_change => self.change(file, By::Command),
+            ("command", _) if may_change => self.change(number, By::Command),
+            ("trial" | "fail-verification", Some(file)) if may_change => {
+                self.change(file, By::Trial)
             }
-            "stop" => director.is_running = false,
-            "reinstall" => director.disk = Disk::default(),
-            "backup" => director.backup = director.disk.clone(),
-            "restore" => director.disk = director.backup.clone(),
+            ("confirm", _) => self.confirm(),
+            ("stop", _) => self.machines[index].is_running = false,
+            ("crash", _) if self.machines[index].is_running => self.start_worker(index),
+            ("roll-out", _) => self.roll_out(),
+            ("old-etc", _) => {
+                let backups = &self.machines[index].backups;
+                self.write(index, Some(backups[random.random_range(0..backups.len())]));
+            }
+            ("empty", _) => self.write(index, None),
+            ("cut", _) => self.write(index, file.map(|whole| whole % 1000)),
+            ("fill" | "free", _) => self.machines[index].is_disk_full = step == "fill",
             _ => {}
         }
-        if matches!(step, "start" | "reinstall" | "restore") {
-            self.load(index, true);
+        if step == "reload-and-die" {
+            self.machines[index].is_running = false;
+        }
+        if matches!(step, "boot" | "old-etc" | "empty" | "cut") {
+            self.boot(index);
+        }
+        if self.state.revision != revision || matches!(step, "wait" | "crash" | "confirm") {
+            self.settle();
+        }
+        let is_rollback = step == "rollback" || (step == "fail-verification" && self.is_on_trial());
+        if is_rollback && self.history.len() > 1 {
+            self.change(self.history[self.history.len() - 2].0, By::Rollback);
+            self.settle();
         }
     }
 }
 
 #[test]
-fn rule_holds_after_any_steps() {
-    for seed in 0..200 {
+fn both_rules_hold_after_any_steps() {
+    let mut starts_applied = 0;
+    for seed in 0..300 {
         let mut random = StdRng::seed_from_u64(seed);
         let count = random.random_range(1..=3);
-        let mut site = Site {
-            state: blank(),
-            directors: vec![Director { file: 1, ..Director::default() }; count],
-            history: Vec::new(),
-            loaded: Vec::new(),
-            steps: vec![format!("seed {seed}")],
-        };
+        let mut site =
+            Site { state: blank(count), steps: vec![format!("seed {seed}")], ..Site::default() };
+        site.machines.resize_with(count, Machine::default);
         for index in 0..count {
-            site.load(index, true);
+            site.write(index, Some(1001));
+            site.boot(index);
         }
         for _ in 0..50 {
             site.step(&mut random);
         }
+        starts_applied += site.starts_applied - 1;
     }
+    assert!(starts_applied > 100, "only {starts_applied} starts have applied an edit");
 }

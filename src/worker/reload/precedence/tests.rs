@@ -1,18 +1,29 @@
-//! Named cases of the rule, and the record of a released version.
+//! Named cases of the rules, and the record of a released version.
 
 use super::{FileState::*, *};
-use crate::reload::io::records::StoredRecord;
+use crate::reload::io::{file_record::LocalRecord, records::StoredRecord};
 use lvs_model::{
-    Weight,
+    Level, NodeRecord, Weight,
     state::{
-        ChangeNote, Command, HISTORY_LEVEL, Revise,
+        ChangeNote, Command, Revise,
         fixture::{self, name, server, server_of, service, web},
     },
 };
+use std::time::Duration;
 
-pub(super) fn blank() -> ClusterState {
-    let cluster = fixture::cluster().with_rules(RuleSet::default(), 0);
-    ClusterState { level: HISTORY_LEVEL, revision: 0, ..cluster }
+pub(super) fn director(index: usize) -> NodeName {
+    name(&format!("d{}", index + 1))
+}
+
+/// A cluster with this many directors and no configuration.
+pub(super) fn blank(directors: usize) -> ClusterState {
+    let mut cluster = fixture::cluster().with_rules(RuleSet::default(), 0);
+    let model = cluster.directors().next().unwrap().clone();
+    cluster.nodes.retain(|_, node| node.roles != model.roles);
+    for name in (0..directors).map(director) {
+        cluster.nodes.insert(name.clone(), NodeRecord { name, ..model.clone() });
+    }
+    ClusterState { level: Level::MAX, revision: 0, ..cluster }
 }
 
 /// Versions from 1,000 on have a third server.
@@ -25,63 +36,136 @@ pub(super) fn version(number: u16) -> RuleSet {
     rules
 }
 
-pub(super) fn commit(state: &mut ClusterState, number: u16, source: ChangeSource, is_loaded: bool) {
-    let message = is_loaded.then(|| LOADED.to_owned());
-    let note = ChangeNote { message, ..ChangeNote::automatic(&name("d1"), source) };
-    let revise = Revise::new(state.revision, (&state.rules, &version(number)), note, state.level);
-    state.apply(&Command::Revise(revise.unwrap().into())).unwrap();
+/// The way in which a version comes into force.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(super) enum By {
+    Load(usize),
+    Command,
+    /// A command that awaits `confirm`.
+    Trial,
+    Rollback,
 }
 
-/// In `history`, `own:1` is a reload of version 1 here, `other:1` one on another director, and
-/// `command:1` any command.
-fn after(history: &str, file: u16) -> FileState {
-    let mut state = blank();
-    let mut record = None;
-    for step in history.split_whitespace() {
-        let (by, number) = step.split_once(':').unwrap();
+pub(super) fn commit(state: &mut ClusterState, number: u16, by: By) {
+    let mut note = ChangeNote::automatic(&director(0), ChangeSource::File);
+    if by == By::Rollback || state.revisions.unconfirmed.is_some() {
+        note.source = ChangeSource::Rollback { to: state.revision - 1 };
+    }
+    if let By::Load(index) = by {
+        note = ChangeNote { node: director(index), message: Some(LOADED.to_owned()), ..note };
+    }
+    let rules = (&*state.rules, &version(number));
+    let mut revise = Revise::new(state.revision, rules, note, state.level).unwrap();
+    revise.confirm_within = (by == By::Trial).then_some(Duration::from_secs(60));
+    state.apply(&Command::Revise(revise.into())).unwrap();
+}
+
+pub(super) fn store(state: &mut ClusterState, index: usize, record: FileRecord) {
+    state.apply(&Command::FileRecorded { name: director(index), record: record.into() }).unwrap();
+}
+
+/// Compares a director's file, and stores its record.
+pub(super) fn compare(state: &mut ClusterState, index: usize, file: u16, text: &str) -> Comparison {
+    let me = director(index);
+    let stored = state.files.get(&me).cloned().unwrap_or_default();
+    let file = (version(file), format!("{file} {text}"));
+    let compared = Comparison::new(Arc::new(state.clone()), me, stored, file);
+    store(state, index, compared.record.clone());
+    compared
+}
+
+/// Plays `history` on a pair that was formed with version 1, and then compares the file of d1.
+/// `d1:2` writes version 2 there, `all:2` on both, and `load1:2` also reloads it there.
+fn after(history: &str) -> Comparison {
+    let mut state = blank(2);
+    let mut files = [1, 1];
+    for step in format!("load1:1 {history}").split_whitespace() {
+        let (how, number) = step.split_once(':').unwrap();
         let number = number.parse().unwrap();
-        commit(&mut state, number, ChangeSource::File, by != "command");
-        if by == "own" {
-            let loaded = CandidateFile::new(&state, version(number), step.to_owned());
-            record = Some(loaded.record(&state, record.as_ref(), state.revision));
+        let (writes, by): (&[usize], _) = match how {
+            "d1" => (&[0], None),
+            "d2" => (&[1], None),
+            "all" => (&[0, 1], None),
+            "load1" => (&[0], Some(By::Load(0))),
+            "load2" => (&[1], Some(By::Load(1))),
+            "command" => (&[], Some(By::Command)),
+            "trial" => (&[], Some(By::Trial)),
+            _ => (&[], Some(By::Rollback)),
+        };
+        for index in writes {
+            files[*index] = number;
+        }
+        if let Some(by) = by {
+            commit(&mut state, number, by);
+        }
+        for index in [0, 1] {
+            compare(&mut state, index, files[index], "");
         }
     }
-    CandidateFile::new(&state, version(file), "new text".to_owned())
-        .compare(&state, record.as_ref())
+    compare(&mut state, 0, files[0], "a new comment")
 }
 
 #[test]
-fn named_cases() {
-    for (case, history, file, expected) in [
-        ("a new cluster", "", 1, Edited),
-        ("another director came first", "own:1 other:2", 2, InForce),
-        ("a new comment", "own:1 command:2", 1, Unedited),
-        ("an edit", "own:1", 2, Edited),
-        ("an edit beside a command", "own:1 command:2", 3, Diverged),
-        ("a revert", "own:1 own:2", 1, Edited),
-        ("a revert after a rollback", "own:1 own:2 command:1 command:3", 1, Diverged),
-        ("a late delivery", "own:1 other:2 other:3", 2, Outdated(Some(2))),
-        ("a late delivery after a rollback", "own:1 other:2 command:1", 2, Outdated(Some(2))),
-        ("a second attempt", "own:1 other:2 own:1", 2, Edited),
-        ("a restored disk", "own:1 other:2 other:1", 2, Outdated(Some(2))),
-        ("a late revert", "own:1 own:2 other:1 command:3", 1, Outdated(Some(3))),
-        ("an edit after a trial", "own:1 command:2 command:1", 2, Diverged),
-        ("a new container", "other:1", 2, Edited),
-        ("an old container", "other:1 other:2", 1, Outdated(Some(1))),
-        ("a new container after a command", "other:1 command:3", 2, Diverged),
-        ("an image without an added server", "other:1 command:1001 other:1003", 2, Diverged),
-        ("an image with it", "other:1 command:1001 other:1003", 1002, Edited),
+fn reload_applies_an_edit_or_fails() {
+    for (case, history, expected, is_applied) in [
+        ("another director came first", "all:2 load2:2", InForce, false),
+        ("a command", "command:2", Unedited, false),
+        ("an edit on the other director", "load2:2", Unedited, false),
+        ("an edit", "d1:2", Edited, true),
+        ("an edit beside a command", "command:2 d1:3", Edited, true),
+        ("a revert", "all:2 load2:2 d1:1", Reverted, true),
+        ("a revert after a rollback", "load1:2 rollback:1 command:3 d1:1", Reverted, true),
+        ("a revert of a trial", "all:2 trial:2 d1:1", Reverted, true),
+        ("a revert of two edits", "load1:2 load1:3 d2:3 all:1", Older(1), true),
+        ("an old /etc", "load1:2 load1:3 d2:3 d1:1", Older(1), false),
+        ("a failed verification", "all:2 trial:2 rollback:1", Outdated(2), false),
+        ("a late delivery", "load2:2 load2:3 d1:2", Outdated(2), false),
+        ("a late delivery after a rollback", "load2:2 rollback:1 d1:2", Outdated(2), false),
+        ("a late revert", "all:2 load1:2 load2:1 command:3 d1:1", Outdated(3), false),
     ] {
-        assert_eq!(after(history, file), expected, "{case}");
+        let compared = after(history);
+        assert_eq!(compared.result, expected, "{case}");
+        if !matches!(expected, InForce | Unedited) {
+            assert_eq!(compared.obstacle(Occasion::Reload).is_none(), is_applied, "{case}");
+        }
     }
+}
+
+#[test]
+fn start_needs_every_director_and_undoes_no_command() {
+    let undoes = || Some(Obstacle::MayUndoChanges);
+    for (case, history, expected) in [
+        ("an edit on both", "all:2", None),
+        ("a revert on both", "load1:2 d1:1", None),
+        ("an edit on one", "d1:2", Some(Obstacle::Unheard(vec![director(1)]))),
+        ("a command", "command:2 all:3", undoes()),
+        ("a command that the files have adopted", "command:2 all:2 all:3", None),
+        ("a return to before that", "command:2 all:2 all:1", undoes()),
+        ("a command that was taken back", "command:2 command:1 all:3", None),
+        ("a rollback", "load1:2 rollback:1 all:3", undoes()),
+        ("a reverted trial", "all:2 trial:2 rollback:1 all:1 all:3", None),
+    ] {
+        let compared = after(history);
+        assert_eq!(compared.obstacle(Occasion::Start(compared.state.revision)), expected, "{case}");
+    }
+}
+
+#[test]
+fn retry_reverts_only_its_own_cancelled_edit() {
+    let mut state = ClusterState::clone(&after("").state);
+    commit(&mut state, 2, By::Load(0));
+    let compared = compare(&mut state, 0, 1, "");
+    assert_eq!((compared.result, compared.obstacle(Occasion::Retry(1))), (Reverted, None));
+    assert_eq!(after("load2:2 d1:3").obstacle(Occasion::Retry(1)), Some(Obstacle::MayUndoChanges));
 }
 
 #[test]
 fn unedited_file_outlasts_the_history() {
     let commands = " command:2 command:3".repeat(60);
-    assert_eq!(after(&format!("own:1{commands}"), 1), Unedited);
-    assert_eq!(after(&format!("own:1{commands}"), 4), Diverged);
-    assert_eq!(after(&format!("other:1{commands}"), 1), Outdated(None));
+    let mut state = ClusterState::clone(&after(&commands).state);
+    assert_eq!(compare(&mut state, 0, 1, "").result, Unedited);
+    state.files.remove(&director(0));
+    assert_eq!(compare(&mut state, 0, 1, "").result, Unedited, "a new director");
 }
 
 #[test]
@@ -91,12 +175,12 @@ fn released_record_still_names_its_file() {
         let release = format!("{releases}/{commit}");
         let read = |file| std::fs::read_to_string(format!("{release}/{file}")).unwrap();
         let json = read("states/log-d1/data/cluster-file.json");
-        let record = serde_json::from_str::<StoredRecord<FileRecord>>(&json).unwrap().record;
+        let stored = serde_json::from_str::<StoredRecord<LocalRecord>>(&json).unwrap().record;
+        let record = FileRecord::from(stored);
         let text = read("config/cluster.toml");
-        let state = fixture::cluster();
-        let file =
-            CandidateFile::new(&state, cluster::parse("a", &text).unwrap(), short_digest(&text));
-        assert_eq!(file.compare(&state, Some(&record)), Unedited);
-        assert_eq!(file.record(&state, Some(&record), 999).revision, record.revision);
+        let file = (cluster::parse("a", &text).unwrap(), short_digest(&text));
+        let compared =
+            Comparison::new(fixture::cluster().into(), director(0), record.clone(), file);
+        assert_eq!((compared.result, compared.record.loaded_at()), (Unedited, record.loaded_at()));
     }
 }
