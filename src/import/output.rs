@@ -53,7 +53,7 @@ pub struct Import {
 pub struct Director {
     pub node: NodeName,
     pub agent_file: String,
-    /// The password files of checks, by their name in /etc/lvs-agent.
+    /// The password files of checks, by their name in /etc/lvs-agent/check-secrets.
     #[serde(skip)]
     pub secrets: BTreeMap<String, String>,
 }
@@ -65,6 +65,7 @@ impl Import {
         for Director { node, agent_file, secrets } in &self.directors {
             let directory = Path::new(node.as_str());
             files.push((directory.join("agent.toml"), agent_file.clone()));
+            let directory = directory.join("check-secrets");
             let secret =
                 |(name, text): (&String, &String)| (directory.join(name), format!("{text}\n"));
             files.extend(secrets.iter().map(secret));

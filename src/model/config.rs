@@ -17,7 +17,6 @@ pub mod mysql_port;
 mod name_args;
 mod pitfalls;
 mod problem;
-pub mod protected;
 pub mod schema;
 pub mod value;
 

@@ -7,6 +7,7 @@
 
 crash-web r1
 servers_start || give_up "the servers do not start: $SERVER_LOG reports why"
+on d1 sed -i "1i secret_dirs = ['$SERVERS']" /etc/lvs-agent/agent.toml
 
 # One cluster file per phase. NAME.wanted lists the expected results as SERVICE RESULT WORDS (an
 # extended regular expression).

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Check credentials are read from files on the nodes and never leave them. Inline credentials are
 # redacted in all output except an administrator's export. Checks cannot read the agent's own
-# credentials, or leave `secret_dirs`.
+# credentials, or leave `check-secrets`.
 # lab: --cluster none
 . "$(dirname "$0")/../lib.sh"
 
@@ -15,12 +15,12 @@ for host in d1 d2; do
   # The script echoes a wrong password, as a careless script might.
   on $host sh -c 'cat >/etc/lvs-agent/checks/login && chmod 755 /etc/lvs-agent/checks/login' <<'SCRIPT'
 #!/bin/sh
-[ "$2" = FILE-S3CRET ] || { echo "wrong password $2" && exit 1; }
+[ "$2" != FILE-S3CRET ] || { echo "the password is in the process list" && exit 1; }
+[ "${LVS_SECRET_2:-}" = FILE-S3CRET ] || { echo "wrong password $2" && exit 1; }
 SCRIPT
   on $host cp /bin/true /etc/lvs-agent/checks/moved
   put $host token '\xef\xbb\xbfFILE-S3CRET\r\n'
   put $host line 'AUTH FILE-S3CRET\n'
-  on $host sed -i "1i secret_dirs = ['$SECRETS']" /etc/lvs-agent/agent.toml
 done
 setting d1 '[api]' 'listen = "10.0.0.11:7443"'
 
@@ -74,6 +74,7 @@ hides "a read-only export" 'cookie = "<redacted>"' eye export
 cp "$SCRATCH/output" "$SCRATCH/redacted.toml"
 refused "a redacted export" "export as an administrator" on d1 lvs-agent apply "$SCRATCH/redacted.toml"
 on d1 lvs-agent export >"$SCRATCH/export.toml"
+expect_eq "its mode" "$(stat -c %a "$SCRATCH/export.toml")" 600
 expect "an administrator's export changes nothing" on d1 lvs-agent plan --exit-code "$SCRATCH/export.toml"
 expect "no file's content is in the export" not grep -q FILE-S3CRET "$SCRATCH/export.toml"
 
@@ -83,8 +84,8 @@ put d1 token 'FILE-S3CRET\r\nX-Admin: yes\n'
 hides "a file with two lines" "$SECRETS/token must contain a header's value" on d1 lvs-agent check "$SCRATCH/cluster.toml" header/r1
 expect "no header is injected" not grep -q X-Admin "$SCRATCH/requests"
 
-sed 's|^type = "tcp"|type = "redis"|; s|^steps = .*"line".*|password_file = "/etc/shadow"|' "$SCRATCH/cluster.toml" >"$SCRATCH/shadow.toml"
-refused "a system file" 'checks may not read `/etc/shadow`' on d1 lvs-agent apply "$SCRATCH/shadow.toml"
+{ vips_alone && service step 81 'type = "redis"' 'port = 7' 'password_file = "/etc/passwd"'; } >"$SCRATCH/other.toml"
+refused "another file" 'outside .secret_dirs' on d1 lvs-agent check "$SCRATCH/other.toml" step/r1
 # relink TARGET REASON: turns the file of the service `step` into a link, which the checkers refuse.
 relink() {
   for host in d1 d2; do on $host ln -sf "$1" $SECRETS/line; done

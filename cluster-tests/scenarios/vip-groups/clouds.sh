@@ -18,7 +18,7 @@ put() { on "$1" install -D -g 964 -m "$3" /dev/stdin "/etc/lvs-agent/$2"; }
 settings() { cat "$EXAMPLES/$1" && printf '%s\n' "${@:2}"; }
 for host in d1 d2; do
   on $host chmod 755 /etc/lvs-agent
-  sed -e '/^roles/d; /^address/d; /^secret_dirs/d' -e 's/"public"/"floating"/; s/"30s"/"15s"/' "$EXAMPLES/agent.toml" | on $host sh -c 'cat >>/etc/lvs-agent/agent.toml'
+  sed -e '/^roles/d; /^address/d' -e 's/"public"/"floating"/; s/"30s"/"15s"/' "$EXAMPLES/agent.toml" | on $host sh -c 'cat >>/etc/lvs-agent/agent.toml'
   setting $host '[[notify]]' 'move_script = "aws-address"' 'vips = ["elastic", "private"]' 'timeout = "30s"'
   for script in aws-address hetzner-floating-ip; do put $host checks/$script 755 <"$EXAMPLES/$script"; done
   echo dummy-hetzner-token | put $host clouds/hetzner.token 640

@@ -62,7 +62,10 @@ fn script_requests() -> Vec<Vec<u8>> {
         rivals: 0,
         overtaken_unix_ms: 0,
     };
-    let subjects = [ScriptSubject::Server { address, service, server }, ScriptSubject::Move(moved)];
+    let subjects = [
+        ScriptSubject::Server { address, service, server, secret_args: Vec::new() },
+        ScriptSubject::Move(moved),
+    ];
     subjects
         .map(|subject| {
             encoded(&ScriptRequest {

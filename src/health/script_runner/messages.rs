@@ -18,6 +18,10 @@ pub const MAX_TIMEOUT: Duration = Duration::from_hours(1);
 /// Maximum characters kept of a script's first line.
 pub const MAX_LINE_CHARS: usize = 120;
 
+/// Followed by its position, the variable that holds an argument from a secret file. Every local
+/// user can read a process's arguments.
+pub const SECRET_VARIABLE: &str = "LVS_SECRET_";
+
 /// The reason given when agent.toml has no `[scripts]`.
 pub const SCRIPTS_DISABLED: &str =
     "script checks are disabled on this node: add [scripts] to agent.toml";
@@ -70,6 +74,9 @@ pub enum ScriptSubject {
         service: ServiceName,
         /// `LVS_SERVER`
         server: ServerName,
+        /// The indexes of the arguments that go into [`SECRET_VARIABLE`] instead.
+        #[serde(default)]
+        secret_args: Vec<usize>,
     },
     /// A track of this node, in `LVS_TRACK`.
     Track(TrackName),
@@ -101,10 +108,18 @@ impl ScriptSubject {
         if let Self::MoveHook(moved) = self { moved.args().into() } else { Vec::new() }
     }
 
+    /// Empties the secret arguments, and returns them as environment variables.
+    pub fn take_secrets(&self, args: &mut [String]) -> Vec<(String, String)> {
+        let Self::Server { secret_args, .. } = self else { return Vec::new() };
+        let secrets = args.iter_mut().enumerate().filter(|(index, _)| secret_args.contains(index));
+        let variable = |index: usize| format!("{SECRET_VARIABLE}{}", index + 1);
+        secrets.map(|(index, arg)| (variable(index), std::mem::take(arg))).collect()
+    }
+
     /// The script's environment variables.
     pub fn variables(&self) -> Vec<(&'static str, String)> {
         match self {
-            ScriptSubject::Server { address, service, server } => vec![
+            ScriptSubject::Server { address, service, server, .. } => vec![
                 ("LVS_ADDRESS", address.ip().to_string()),
                 ("LVS_PORT", address.port().to_string()),
                 ("LVS_SERVICE", service.to_string()),
@@ -333,6 +348,7 @@ mod tests {
             args,
             timeout,
             subject: ScriptSubject::Server {
+                secret_args: Vec::new(),
                 address: "10.0.0.1:80".parse().unwrap(),
                 service: "y".repeat(63).parse().unwrap(),
                 server: "z".repeat(63).parse().unwrap(),

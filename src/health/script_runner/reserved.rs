@@ -1,7 +1,7 @@
-//! The scripts and files that agent.toml uses for something else than health checks.
+//! The scripts that agent.toml uses for something else than health checks.
 //!
-//! Whoever may change the cluster file chooses a check's script, arguments and files. That right
-//! does not extend to a script that moves an address, or to the token that it uses.
+//! Whoever may change the cluster file chooses a check's script and arguments. That right does
+//! not extend to a script that moves an address.
 
 use lvs_model::{EventReceiver, MoveReceiver, ScriptName, TrackKind, config::AgentConfig};
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ pub(crate) struct Reserved {
     /// Each with its arguments.
     of_tracks: Vec<(ScriptName, Vec<String>)>,
     /// The absolute paths in the command lines of hooks and tracks, and in tracks' arguments.
-    pub paths: Vec<PathBuf>,
+    paths: Vec<PathBuf>,
 }
 
 impl Reserved {

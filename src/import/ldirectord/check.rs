@@ -9,6 +9,7 @@ use crate::{
     plan::{Check, CheckTiming, Listener, url_path},
     table::{OutputTable, OutputValue},
 };
+use lvs_model::check::secret_file::SECRETS_DIRECTORY;
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
 /// Each `service`, with its default port, and the `type` and `tls` of its check.
@@ -294,7 +295,7 @@ impl<'a> Checker<'a> {
         let (service, _, kind, _) = self.service.value;
         let mut file = |stem: &str, secret: Found<&str>| {
             self.section.ledger.change(secret.at, "it is in a file, which --output-dir writes");
-            secret.map(|text| format!("/etc/lvs-agent/{}", secret_file(stem, text, secrets)))
+            secret.map(|text| format!("{SECRETS_DIRECTORY}/{}", secret_file(stem, text, secrets)))
         };
         let needs_password = !matches!(kind, "mysql" | "postgresql");
         if let Some(login) = self.login.filter(|_| self.password.is_some() || !needs_password) {

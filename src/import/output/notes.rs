@@ -31,8 +31,8 @@ pub(super) fn about_director(host: &Host, agent_file: &OutputTable, ledger: &Led
     }
     if !host.secrets.is_empty() {
         ledger.note(
-            "Copy the password files that --output-dir writes to /etc/lvs-agent on every director, \
-             with mode 600.",
+            "Copy the directory check-secrets that --output-dir writes to /etc/lvs-agent on every \
+             node, with its modes.",
         );
     }
 }

@@ -81,8 +81,8 @@ pub struct AgentConfig {
     pub socket: PathBuf,
     /// The name or ID of the group whose members may use the socket read-only.
     pub socket_group: Option<String>,
-    /// The only directories from which checks may read passwords and keys; any if `None`.
-    pub secret_dirs: Option<Vec<PathBuf>>,
+    /// The directories besides `check-secrets` from which checks may read passwords and keys.
+    pub secret_dirs: Vec<PathBuf>,
     /// Used only by `init`. Joining nodes adopt the cluster's profile.
     pub timing: TimingProfile,
     /// The failure domain, such as a rack or power feed. Voters are spread across zones.
@@ -304,7 +304,7 @@ fn read(
         data_dir,
         socket: socket.map_or_else(|| DEFAULT_SOCKET.into(), inner),
         socket_group: socket_group.map(inner),
-        secret_dirs: secret_dirs.map(|list| list.items.into_iter().map(inner).collect()),
+        secret_dirs: secret_dirs.map_or_default(|list| list.items.into_iter().map(inner).collect()),
         timing: timing.map_or_else(TimingProfile::default, inner),
         zone: zone.map(inner),
         bgp,

@@ -68,7 +68,6 @@ async fn of_cluster_file(
 ) -> Result<Vec<String>, CommandFailure> {
     let rules = match cluster::parse("the output of `lvs-agent export`", &client.export().await?) {
         Ok(rules) => rules,
-        // The parser itself refuses protected paths.
         Err(problems) => return Ok(CommandFailure::from(problems).lines),
     };
     let mut lines = Vec::new();

@@ -70,8 +70,9 @@ async fn dispatch(
         CheckKind::Steps(check) => Box::pin(connection::probe(context, check)).await,
         CheckKind::Protocol(check) => Box::pin(protocol::probe(context, check)).await,
         CheckKind::Dns(check) => Box::pin(dns::probe(context, check)).await.map(plain),
-        CheckKind::Script { script, args, dynamic_weight, .. } => {
-            let run = script::probe(scripts, target, context, script, args, *dynamic_weight);
+        CheckKind::Script { script, args, dynamic_weight, arg_files } => {
+            let run =
+                script::probe(scripts, target, context, script, (args, arg_files), *dynamic_weight);
             return Box::pin(run).await.map(weighted);
         }
         CheckKind::File { path } => {

@@ -1,28 +1,45 @@
 //! Finds the scripts and files that this node would deny to a check, without running it.
 
 use super::check_files::{FileContent, refusal};
-use crate::script_runner::reserved::Reserved;
+use crate::script_runner::{messages::SECRET_VARIABLE, reserved::Reserved};
 use lvs_model::{
     CheckKind,
     check::{secret_file::SecretFile, steps::Step},
     config::AgentConfig,
 };
-use std::path::PathBuf;
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
 /// Returns each refusal with its remedy. Call `restrict_check_files` first, and expand the path of a
 /// `file` check.
 pub fn check_refusals(config: &AgentConfig, kind: &CheckKind) -> Vec<String> {
     let mut refusals = Vec::new();
-    if let CheckKind::Script { script, args, .. } = kind
+    if let CheckKind::Script { script, args, arg_files, .. } = kind
         && let Some(scripts) = &config.scripts
     {
         let file = scripts.directory.join(script.as_str());
         refusals.extend(Reserved::by(config).admit(script, &file, args).err());
+        if let Some(number) = arg_files.keys().next().map(|index| index + 1)
+            && ignores_secret_variables(&file)
+        {
+            refusals.push(format!(
+                "{} would get an empty argument in place of a secret file's content: make it read \
+                 ${{{SECRET_VARIABLE}{number}:-${{{number}}}}}, which works with both versions",
+                file.display()
+            ));
+        }
     }
     for (path, content) in files(kind) {
         refusals.extend(refusal(&path, content));
     }
     refusals
+}
+
+fn ignores_secret_variables(script: &Path) -> bool {
+    let name = SECRET_VARIABLE.as_bytes();
+    fs::read(script).is_ok_and(|text| !text.windows(name.len()).any(|part| part == name))
 }
 
 fn files(kind: &CheckKind) -> Vec<(PathBuf, FileContent)> {

@@ -9,7 +9,12 @@ use crate::{
         messages::{ScriptSubject, evaluate_exit, exit_weight},
     },
 };
-use lvs_model::{ScriptName, Weight, check::secret::split_argument, state::Target};
+use lvs_model::{
+    ScriptName, Weight,
+    check::{secret::split_argument, secret_file::SecretFile},
+    state::Target,
+};
+use std::collections::BTreeMap;
 
 /// Runs `script` for `target`. With `dynamic_weight` the exit code may be a weight.
 pub(super) async fn probe(
@@ -17,11 +22,12 @@ pub(super) async fn probe(
     target: &Target,
     context: ProbeContext<'_>,
     script: &ScriptName,
-    args: &[String],
+    (args, arg_files): (&[String], &BTreeMap<usize, SecretFile>),
     dynamic_weight: bool,
 ) -> Result<(String, Option<Weight>), ProbeError> {
     let Target { service, server } = target.clone();
-    let subject = ScriptSubject::Server { address: context.address, service, server };
+    let secret_args = arg_files.keys().copied().collect();
+    let subject = ScriptSubject::Server { address: context.address, service, server, secret_args };
     let timeout = context.deadline.total();
     let (ended, line) = runner.run_check(subject, script, args, timeout).await;
     if let Some(weight) = exit_weight(&ended).filter(|_| dynamic_weight) {

@@ -163,6 +163,7 @@ mod tests {
     async fn keys_and_kernel_files_are_no_passwords() {
         let _clock = test_clock::stop();
         let scratch = Scratch::new();
+        check_files::allow_secrets_in(scratch.path());
         let total = Duration::from_secs(60);
         let deadline = &ProbeDeadline::after(total);
         let key = scratch.path().join("key").display().to_string();

@@ -517,6 +517,7 @@ mod tests {
 
     fn subject() -> ScriptSubject {
         ScriptSubject::Server {
+            secret_args: Vec::new(),
             address: "10.0.0.21:3306".parse().unwrap(),
             service: "sql".parse().unwrap(),
             server: "r1".parse().unwrap(),

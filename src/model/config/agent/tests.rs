@@ -39,7 +39,7 @@ fn two_lines_are_enough() {
         arp_limit: None,
         withhold_refusals: true,
         socket_group: None,
-        secret_dirs: None,
+        secret_dirs: Vec::new(),
         timing: TimingProfile::Lan,
         log: "info".to_owned(),
     };

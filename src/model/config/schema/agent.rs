@@ -76,11 +76,9 @@ pub(super) fn keys() -> Vec<Key> {
             "A group, by its name in /etc/group or its ID, whose members may use the socket \
              [read-only](automation.md#monitor-without-root).",
         ),
-        Key::new("secret_dirs", list(text())).if_absent("any directory").about(
-            "The only directories from which health checks may read [passwords and \
-             keys](check-types.md#files-that-checks-may-read), besides \
-             `/etc/lvs-agent/check-secrets`. Recommended on every node; `[]` leaves only that \
-             one.",
+        Key::new("secret_dirs", list(text())).default(json!([])).about(
+            "Directories besides `/etc/lvs-agent/check-secrets` from which health checks may read \
+             [passwords and keys](check-types.md#files-that-checks-may-read).",
         ),
         Key::new("log", text()).default("info").about(
             "The log level: `off`, `error`, `warn`, `info`, `debug` or `trace`, or a \

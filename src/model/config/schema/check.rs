@@ -164,7 +164,7 @@ fn request() -> Vec<Key> {
         Key::new("method", text()).default("GET").about("The request method."),
         Key::new("headers", map(text_or_file())).about(
             "Further headers, by name. A value may be a [secret \
-             file](check-types.md#credentials) given as `{ file = \"NAME\" }`.",
+             file](check-types.md#credentials) given as `{ file = \"NAME\" }`, which the script finds in `$LVS_SECRET_N`.",
         ),
         Key::new("send", text_or_file())
             .about("The request body, up to 4096 bytes, or a secret file."),

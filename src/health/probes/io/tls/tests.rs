@@ -39,6 +39,7 @@ impl Pki {
         let number = rand::random::<u64>();
         let directory = std::env::temp_dir().join(format!("lvs-agent-tls-{number:x}"));
         std::fs::create_dir_all(&directory).unwrap();
+        crate::probes::io::check_files::allow_secrets_in(&directory);
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, format!("CA {number:x}"));

@@ -103,7 +103,8 @@ impl Script {
     /// # Errors
     /// The script could not be started.
     pub fn start(launch: Launch<'_>, subject: &ScriptSubject) -> Result<Self, ScriptEnd> {
-        let Launch { file, args, user, search_path, is_like_keepalived } = launch;
+        let Launch { file, mut args, user, search_path, is_like_keepalived } = launch;
+        let secrets = subject.take_secrets(&mut args);
         let mut command = Command::new(&file);
         command.args(args).stdin(Stdio::null()).current_dir("/");
         command.env_clear().env("PATH", search_path);
@@ -115,7 +116,7 @@ impl Script {
         } else {
             Some(capture_output(&mut command).map_err(resource_error("a pipe"))?)
         };
-        command.envs(subject.variables());
+        command.envs(subject.variables()).envs(secrets);
         let runner = rustix::process::getpid();
         let oom_protected = is_oom_protected();
         let user_ids = user.map(|user| (user.uid, user.gid));

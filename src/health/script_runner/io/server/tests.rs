@@ -55,6 +55,7 @@ fn harness(scripts: &[(&str, &str)]) -> Harness {
 impl Harness {
     async fn request(&mut self, script: &str, args: &[&str], timeout: Duration) -> RunId {
         let subject = ScriptSubject::Server {
+            secret_args: Vec::new(),
             address: "10.0.0.21:3306".parse().unwrap(),
             service: "sql".parse().unwrap(),
             server: "r1".parse().unwrap(),
@@ -280,7 +281,12 @@ async fn slots_are_limited_and_scripts_die_with_the_runner() {
     let service = "web".parse().unwrap();
     let server = "r1".parse().unwrap();
     harness
-        .request_for(ScriptSubject::Server { address, service, server }, "good", &[], TIMEOUT)
+        .request_for(
+            ScriptSubject::Server { address, service, server, secret_args: Vec::new() },
+            "good",
+            &[],
+            TIMEOUT,
+        )
         .await;
     assert_eq!(harness.report().await.ended, ScriptEnd::Exited(0), "another service's script runs");
     let pids = file_names(&folder);

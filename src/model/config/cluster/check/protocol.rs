@@ -33,14 +33,12 @@ pub(super) fn read(
         check.user = table.optional("user", text(strings::name), problems).map(|user| user.value);
     }
     if with_password {
-        check.password_file = table
-            .optional("password_file", text(strings::secret_path), problems)
-            .map(|file| file.value);
+        check.password_file =
+            table.optional("password_file", text(strings::file), problems).map(|file| file.value);
     }
     if protocol == AppProtocol::Radius {
-        check.secret_file = table
-            .optional("secret_file", text(strings::secret_path), problems)
-            .map(|file| file.value);
+        check.secret_file =
+            table.optional("secret_file", text(strings::file), problems).map(|file| file.value);
         if !table.has("secret_file") {
             let what = "needs `secret_file`: the file that holds the shared secret";
             problems.add(table.at, format!("{} of type \"radius\" {what}", table.title));

@@ -5,10 +5,8 @@ use crate::{
     config::{
         document::{Decoded, Located, TableReader, clip, text},
         problem::ProblemCollector,
-        protected,
     },
 };
-use std::path::Path;
 
 const MAX_NAME_BYTES: usize = 253;
 const MAX_QUERY_BYTES: usize = 1024;
@@ -50,15 +48,6 @@ pub(super) fn host(text: &str) -> Decoded<String> {
 /// An absolute path on each observer.
 pub(super) fn file(text: &str) -> Decoded<String> {
     file_on(text, "the checkers")
-}
-
-/// The path of a password or key on each observer, which also judges the file that it opens.
-pub(super) fn secret_path(text: &str) -> Decoded<String> {
-    let path = file(text)?;
-    match protected::by_spelling(Path::new(&path)) {
-        Some(why) => Err(format!("checks may not read `{}`, since {why}", clip(text))),
-        None => Ok(path),
-    }
 }
 
 /// An absolute path on other nodes, which `nodes` describes in the error.

@@ -1,6 +1,6 @@
 //! TLS keys of a check.
 
-use super::strings::{file, host, secret_path};
+use super::strings::{file, host};
 use crate::{
     check::tls::{ClientCertificate, TlsCheck},
     config::{
@@ -42,7 +42,7 @@ pub(super) fn read(
         problems.add(given.at, "`verify_name` needs `ca`: without it any certificate is accepted");
     }
     let certificate = table.optional("certificate", text(file), problems);
-    let key = table.optional("key", text(secret_path), problems);
+    let key = table.optional("key", text(file), problems);
     let expiry = table.optional("expiry", text(value::duration(EXPIRY)), problems);
     let client = match (certificate, key) {
         (Some(certificate), Some(key)) => {

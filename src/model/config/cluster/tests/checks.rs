@@ -493,15 +493,3 @@ fn check_errors_name_the_fix() {
         assert_eq!(messages(lines), [expected], "{lines}");
     }
 }
-
-#[test]
-fn protected_secret_paths_are_refused() {
-    for keys in [
-        "type = 'pop3'\nuser = 'u'\npassword_file = '/etc/shadow'",
-        "type = 'radius'\nsecret_file = '/proc/self/environ'",
-        "type = 'http'\ntls = true\ncertificate = '/c'\nkey = '/var/lib/lvs-agent/node.key'",
-    ] {
-        let lines = super::problems(&format!("[check.c]\n{keys}"));
-        assert!(lines.len() == 1 && lines[0].contains("checks may not read `/"), "{lines:?}");
-    }
-}
