@@ -25,9 +25,6 @@ const AGENT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the configuration to reach every kernel and for the servers to come up.
 const CONFIG_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Number of uses of the token that `init` prints.
-const INIT_TOKEN_USES: usize = 16;
-
 /// Timeout for the voter set to reach its final size.
 const VOTERS_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -224,11 +221,11 @@ fn agent(host: Host, args: &[&str]) -> Result<Vec<u8>> {
     Ok(printed)
 }
 
-/// Extracts the token from the output of `init --json` or `token create --json`.
+/// Extracts the token from the output of `token create --json`.
 fn token(printed: &[u8]) -> Result<String> {
     let message: serde_json::Value =
         serde_json::from_slice(printed).context("the agent's output is not JSON")?;
-    let token = message["token"]["token"].as_str().or_else(|| message["token"].as_str());
+    let token = message["token"].as_str();
     token.map(str::to_owned).context("the agent printed no token")
 }
 
@@ -239,14 +236,11 @@ pub fn form(file: &Path, members: &[Host], strict: bool) -> Result<()> {
     let [founder, others @ ..] = members else { bail!("no hosts given") };
     marks::set(&Mark::Form);
     stagger::each(members, daemons::start_agent)?;
-    let mut token = token(&agent(*founder, &["init", "--json"])?)?;
-    if others.len() > INIT_TOKEN_USES {
-        let uses = others.len().to_string();
-        token = self::token(&agent(
-            *founder,
-            &["token", "create", "--json", "--uses", &uses, "--roles", "director,real-server"],
-        )?)?;
-    }
+    agent(*founder, &["init"])?;
+    let uses = others.len().max(1).to_string();
+    let roles = "director,real-server,witness";
+    let create = ["token", "create", "--json", "--uses", &uses, "--roles", roles];
+    let token = token(&agent(*founder, &create)?)?;
     let seed = founder.address().to_string();
     for &host in others {
         stagger::pause(host, members.len())?;

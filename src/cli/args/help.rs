@@ -59,7 +59,7 @@ pub(super) const FIRST_STEPS: &str = "\
 First steps:
   lvs-agent configure --roles director         on every node, with that node's roles
   lvs-agent init                               on one director; prints the join command
-  lvs-agent join 10.0.0.11 --token lvs1_...    on every other node
+  lvs-agent join SEED --token-file FILE        on every other node
   lvs-agent apply cluster.toml --wait          on a director
   lvs-agent status                             on any node";
 

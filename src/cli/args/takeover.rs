@@ -66,8 +66,8 @@ MASTER, keepalived keeps serving.
 
 Examples:
   lvs-agent takeover --dry-run
-  lvs-agent takeover                                      # on the BACKUP; prints the next command
-  lvs-agent takeover --join 10.0.0.12 --token lvs1_...    # then on the MASTER
+  lvs-agent takeover    # on the BACKUP; prints the next command
+  echo lvs1_... | lvs-agent takeover --join 10.0.0.12 --token-file -    # then on the MASTER
   lvs-agent takeover --undo
 
 Unsupported settings, errors from `lvs-agent doctor` and differences that would change the traffic \

@@ -58,7 +58,10 @@ async fn create(client: &Client, args: &IdentityCreateArgs) -> Result<(), Comman
     let CreatedIdentity { bundle, status } = client.create_identity(&request).await?;
     let bundle = Zeroizing::new(bundle);
     super::rotate::warn_if_ca_ends(client, "identity").await;
-    let Some(file) = file else { return terminal::print(&bundle) };
+    let Some(file) = file else {
+        super::output::protect_stdout();
+        return terminal::print(&bundle);
+    };
     file.finish(&bundle)?;
     if args.json {
         let file = path.display().to_string();

@@ -1,6 +1,6 @@
 //! `lvs-agent import`: converts the configuration of keepalived, ldirectord or heartbeat.
 
-use super::{ipvs, print_change, print_json};
+use super::{ipvs, output, print_change, print_json};
 use crate::{
     CommandFailure, Exit,
     args::{ImportArgs, ImportCommand},
@@ -34,6 +34,8 @@ pub(super) fn run(command: &ImportCommand) -> Result<Exit, CommandFailure> {
     let import = import.map_err(|error| invalid(&error))?;
     let directory = args.output_dir.as_deref();
     let changed = directory.map(|directory| write(&import, directory, args.force)).transpose()?;
+    // The JSON also has each agent.toml.
+    output::protect_stdout_if(|| args.json || output::has_secrets(&import.cluster_file));
     match (args.json, changed) {
         (true, Some(changed)) => print_change(&import, changed)?,
         (true, None) => print_json(&import)?,

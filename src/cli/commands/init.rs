@@ -1,6 +1,6 @@
 //! `lvs-agent init`: creates a cluster.
 
-use super::print_change;
+use super::{output::protect_stdout, print_change};
 use crate::{CommandFailure, Exit, args::InitArgs, render, terminal};
 use lvs_api::{Client, InitRequest};
 use lvs_model::Level;
@@ -11,6 +11,7 @@ pub(super) async fn run(client: &Client, args: &InitArgs) -> Result<Exit, Comman
         Ok(response) => response,
         Err(error) => return accept_membership(client, args, error.into()).await,
     };
+    protect_stdout();
     if args.json {
         print_change(&response, true)?;
     } else {

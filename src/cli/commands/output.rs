@@ -1,12 +1,16 @@
 //! The forms of output that all commands share.
 
 use crate::{CommandFailure, Exit, terminal};
+use lvs_model::config::cluster;
 use serde::Serialize;
 use serde_json::json;
 use std::{
-    fs::{self, OpenOptions},
-    io::Write,
-    os::unix::fs::OpenOptionsExt,
+    fs::{self, File, OpenOptions, Permissions},
+    io::{Write, stdout},
+    os::{
+        fd::AsFd,
+        unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt},
+    },
     path::Path,
 };
 
@@ -41,13 +45,53 @@ pub(super) fn output_text(
     output_with_mode(text, output, is_json, 0o666)
 }
 
-/// Like [`output_text`], for a file that may contain secrets. An existing file keeps its mode.
+/// Like [`output_text`], for a cluster file. An existing file keeps its mode, unless it gets a secret.
 pub(super) fn output_private_text(
     text: &str,
     output: Option<&Path>,
     is_json: bool,
 ) -> Result<(), CommandFailure> {
+    match output {
+        None => protect_stdout_if(|| has_secrets(text)),
+        Some(path) if path.is_file() => {
+            File::open(path).iter().for_each(|file| protect_if(file, || has_secrets(text)));
+        }
+        Some(_) => {}
+    }
     output_with_mode(text, output, is_json, 0o600)
+}
+
+/// True if a cluster file has a key, a password or an inline credential, or may have one.
+pub(super) fn has_secrets(text: &str) -> bool {
+    let Ok(rules) = cluster::parse("cluster.toml", text) else { return true };
+    let mut hidden = rules.clone();
+    hidden.hide_secrets();
+    hidden != rules
+}
+
+/// Call this before printing a secret. A shell creates the file of `> FILE` readable by all.
+pub(super) fn protect_stdout() {
+    protect_stdout_if(|| true);
+}
+
+pub(super) fn protect_stdout_if(gets_secret: impl FnOnce() -> bool) {
+    if let Ok(stdout) = stdout().as_fd().try_clone_to_owned() {
+        protect_if(&stdout.into(), gets_secret);
+    }
+}
+
+/// Takes other users' access away from a regular file.
+fn protect_if(file: &File, gets_secret: impl FnOnce() -> bool) {
+    let Ok(found) = file.metadata() else { return };
+    if found.is_file()
+        && found.mode() & 0o077 != 0
+        && gets_secret()
+        && let Err(error) = file.set_permissions(Permissions::from_mode(found.mode() & 0o700))
+    {
+        terminal::warn(&format!(
+            "warning: other users can read the secret in this output: {error}\n"
+        ));
+    }
 }
 
 fn output_with_mode(

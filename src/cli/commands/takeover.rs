@@ -3,7 +3,7 @@
 use super::{
     configure::prepare_kernel,
     doctor::{Deployment, DoctorFacts, Intent, diagnose, diagnose_commands},
-    join, palette, print_change, require_local,
+    join, output, palette, print_change, require_local,
 };
 use crate::{
     Args, CommandFailure, Exit,
@@ -78,6 +78,7 @@ async fn replace_keepalived(
         take_over(&survey, &options, &caller, token, &mut summary).await
     };
     let changed = result.is_ok() && !opts.dry_run;
+    output::protect_stdout_if(|| opts.json || summary.next_join.is_some());
     if opts.json {
         print_change(&TakeoverJson { summary: &summary, findings: &findings }, changed)?;
     } else if result.is_ok() {

@@ -1,6 +1,6 @@
 //! `lvs-agent token`: manages join tokens.
 
-use super::{palette, print_change, print_json, print_table};
+use super::{output::protect_stdout, palette, print_change, print_json, print_table};
 use crate::{
     CommandFailure, Exit,
     args::{TokenCommand, TokenCreateArgs},
@@ -48,6 +48,7 @@ async fn create(client: &Client, args: &TokenCreateArgs) -> Result<(), CommandFa
         })
         .await?;
     super::rotate::warn_if_ca_ends(client, "token").await;
+    protect_stdout();
     if *json {
         return print_change(&created, true);
     }

@@ -126,7 +126,7 @@ pub(crate) fn configured(done: &ConfigureReport) -> String {
 /// Renders the next step for a node that is not in a cluster.
 fn next_step(done: &ConfigureReport, is_running: bool) -> String {
     let when = if is_running { "Next" } else { "Next, once the agent is running" };
-    let join = "lvs-agent join SEED --token TOKEN";
+    let join = "lvs-agent join SEED --token-file FILE";
     match (&done.member_of, done.roles.has(Role::Director)) {
         (Some(_), _) => String::new(),
         (None, true) => format!(
@@ -168,7 +168,7 @@ mod tests {
             "node d1: director\naddress 10.0.0.11, from the default route on eth0\n\
              wrote /etc/lvs-agent/agent.toml\n\
              lvs-agent.service is enabled and was started\n\n\
-             Next:\n  lvs-agent init    # create a cluster\n  lvs-agent join SEED --token TOKEN    \
+             Next:\n  lvs-agent init    # create a cluster\n  lvs-agent join SEED --token-file FILE    \
              # or join one\n"
         );
         let again = ConfigureReport {
@@ -196,7 +196,7 @@ mod tests {
         assert!(
             text.ends_with(
                 "run `lvs-agent run`\n\nNext, once the agent is running:\n  lvs-agent join SEED \
-                 --token TOKEN\n"
+                 --token-file FILE\n"
             ),
             "{text}"
         );

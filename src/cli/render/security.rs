@@ -24,9 +24,9 @@ pub(crate) fn cluster_created(created: &InitResponse) -> String {
     let instructions = |created| join_instructions(created, &[*seed]);
     match (token, real_server_token) {
         (Some(any), Some(servers)) => format!(
-            "{head}\nNext, on the other \
-         directors and on witnesses:\n{}\nOn real servers, use a \
-             token that cannot make them directors:\n{}",
+            "{head}\nNext, on the second director:\n{}For each further director or witness: \
+             lvs-agent token create --roles ROLE\n\n\
+             On real servers, use a token that cannot make them directors:\n{}",
             instructions(any),
             instructions(servers)
         ),
@@ -63,6 +63,7 @@ pub(crate) fn token(created: &CreatedToken, members: &[SocketAddr]) -> String {
     format!("Run this on {target}:\n{}", join_instructions(created, members))
 }
 
+/// The shell's own `echo` keeps the token out of the process list.
 fn join_instructions(created: &CreatedToken, members: &[SocketAddr]) -> String {
     let CreatedToken { token, status } = created;
     let TokenStatus { id, roles, uses_left, expires_unix_s, made_by: _, labels } = status;
@@ -76,12 +77,12 @@ fn join_instructions(created: &CreatedToken, members: &[SocketAddr]) -> String {
         several => format!("up to {several} nodes"),
     };
     format!(
-        "  lvs-agent join {} --token {}\n\n\
+        "  echo {} | lvs-agent join {} --token-file -\n\n\
          The token admits {nodes}, {}{labels}, until {}.\n\
          Anyone who has it can join, so treat it like a password.\n\
          To revoke it: lvs-agent token revoke {id}\n",
-        seeds(members),
         token.as_str(),
+        seeds(members),
         allowed(roles),
         date(*expires_unix_s)
     )

@@ -69,9 +69,14 @@ pub(crate) fn takeover_result(takeover: &TakeoverReport, changed: bool) -> Strin
     if let Some(NextJoin { seed, token, role_tracks }) = &takeover.next_join {
         let roles: String =
             role_tracks.iter().map(|name| format!(" --role-track {name}")).collect();
-        let token = token.as_ref().map_or_default(|token| format!(" --token {token}"));
+        let (input, option) = match token {
+            Some(token) => (format!("echo {token} | "), " --token-file -"),
+            None => (String::new(), ""),
+        };
         out += &format!(
-            "\nNext, within an hour, on each other director:\n  lvs-agent takeover --join {}{token}{roles}\n",
+            "\nNext, within an hour, on the other director:\n  \
+             {input}lvs-agent takeover --join {}{option}{roles}\n\
+             Each further director needs a token from `lvs-agent token create --roles director`.\n",
             short_address(*seed)
         );
     }

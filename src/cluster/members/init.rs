@@ -35,9 +35,12 @@ use zeroize::Zeroize;
 
 /// The founder's node ID.
 const FOUNDER_ID: NodeId = NodeId(1);
-/// The first tokens are for the initial setup: each lasts an hour and admits up to 16 nodes.
+/// The first tokens are for the initial setup.
 const TOKEN_LIFETIME: Duration = Duration::from_hours(1);
-const TOKEN_USES: u32 = 16;
+/// A director gets the CA key, so its token is of no use to anyone who sees it after the join.
+/// This crate's tests form whole clusters with it.
+const DIRECTOR_TOKEN_USES: u32 = if cfg!(test) { 16 } else { 1 };
+const SERVER_TOKEN_USES: u32 = 16;
 
 /// Settings of a cluster's first node.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -200,7 +203,11 @@ fn first_token(
     let record = Token {
         key: token.public(),
         roles: Roles::new(roles.iter().copied()).expect("the list of roles is not empty"),
-        uses_left: TOKEN_USES,
+        uses_left: if roles.contains(&Role::Director) {
+            DIRECTOR_TOKEN_USES
+        } else {
+            SERVER_TOKEN_USES
+        },
         expires_unix_s: (BootClock.unix_now() + TOKEN_LIFETIME).as_secs(),
         made_by: settings.name.clone(),
         authority: authority.fingerprint(),

@@ -104,8 +104,8 @@ impl ExistingFile {
         }
         // If the path is a symlink, replace its target.
         let target = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-        durable::write_world_readable(&target, text.as_bytes())
-            .map_err(|fault| failed(with_sources(&fault)))
+        // It may come to hold a receiver's token.
+        durable::write(&target, text.as_bytes()).map_err(|fault| failed(with_sources(&fault)))
     }
 }
 

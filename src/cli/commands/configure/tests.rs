@@ -82,7 +82,7 @@ async fn file_is_written_once_and_backed_up_on_change() {
         (config.address.to_string().as_str(), config.interface.as_deref()),
         ("192.0.2.11:7400", Some("eth7"))
     );
-    assert_eq!(fs::metadata(dir.file()).unwrap().permissions().mode() & 0o777, 0o644);
+    assert_eq!(fs::metadata(dir.file()).unwrap().permissions().mode() & 0o777, 0o600);
     assert_eq!(dir.configure("--roles director --address 192.0.2.11").await, Ok(Exit::Ok));
     assert_eq!(
         (dir.text(), dir.backups().len()),

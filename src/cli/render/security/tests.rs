@@ -49,7 +49,8 @@ fn token_shows_join_command_and_limits() {
     assert_fits(&text);
     insta::assert_snapshot!(text);
     assert!(
-        token(&created_token(2, &[Role::Witness]), &[]).contains("lvs-agent join SEED --token")
+        token(&created_token(2, &[Role::Witness]), &[])
+            .contains("lvs-agent join SEED --token-file -")
     );
 }
 
