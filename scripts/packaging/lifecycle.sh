@@ -48,7 +48,7 @@ TEXT
 # agent.toml, because `lvs-agent configure` writes it.
 first_installation() {
   if [ ! -e /etc/lvs-agent/agent.toml ] && [ ! -L /etc/lvs-agent/agent.toml ]; then
-    install -D -m 644 /usr/share/lvs-agent/agent.toml /etc/lvs-agent/agent.toml
+    install -D -m 600 /usr/share/lvs-agent/agent.toml /etc/lvs-agent/agent.toml
   fi
   echo "next: lvs-agent configure --roles director (or real-server, witness), then lvs-agent init or lvs-agent join; see lvs-agent(8)"
 }
@@ -89,7 +89,7 @@ withdraw_and_stop() {
     return 0
   fi
   # A failed cleanup must not block the removal.
-  lvs-agent withdraw </dev/null || echo "lvs-agent: some changes could not be undone, see above" >&2
+  lvs-agent withdraw --yes </dev/null || echo "lvs-agent: some changes could not be undone, see above" >&2
   if has_systemd && ! policy_forbids stop; then systemctl stop lvs-agent-withdraw lvs-agent lvs-agent-addresses; fi
 }
 

@@ -3,13 +3,20 @@
 use crate::{access::Author, describe, error::AdminError};
 use lvs_base::text::characters::is_unsafe;
 use lvs_model::{
-    Claim, DurationText, ServerName, ServiceName,
-    state::{ChangeSource, MAX_DRAIN, Warning},
+    Claim, DurationText, ForwardMethod, ServerName, ServiceName,
+    state::{ChangeSource, ClusterState, MAX_DRAIN, RuleSet, Warning},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, net::SocketAddr, ops::RangeInclusive, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    ops::RangeInclusive,
+    time::Duration,
+};
 
+/// Maximum removals named in warnings.
+const NAMED: usize = 20;
 const MAX_MESSAGE_CHARS: usize = 500;
 const CONFIRM_WITHIN: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_hours(24);
 
@@ -23,23 +30,25 @@ pub struct ChangeOptions {
     /// Roll the change back unless it is confirmed within this many seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub confirm_within_s: Option<u64>,
-    /// Let removed servers keep their connections for this many seconds, whatever their service's
-    /// `drain_removed` is. For a rollback the default is 0.
+    /// Let removed servers keep all their clients for this many seconds, whatever their service's
+    /// `drain_removed` is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain_s: Option<u64>,
 }
 
-/// The response to a change that would stop a service or VIP. By default it is made, with a warning.
+/// When the agent refuses a change. By default it makes the change, and returns its warnings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct TrafficGuard {
-    /// Respond with 409 if a service or VIP would stop, or if the change concerns someone else's
-    /// drain or maintenance.
+    /// Respond with 409 if the change has any warning.
     #[serde(default)]
     pub strict: bool,
-    /// Respond with 428 if a service or VIP would stop, or a warning foresees other harm, so that a
-    /// person can be asked.
+    /// Respond with 428 if the change would stop a service or VIP that clients use, or take an
+    /// address that another machine has.
     #[serde(default)]
     pub ask: bool,
+    /// The request's body allows removals.
+    #[serde(skip)]
+    pub prune: bool,
 }
 
 impl TrafficGuard {
@@ -48,20 +57,62 @@ impl TrafficGuard {
         self.strict || self.ask
     }
 
-    /// Fails if a person must first agree to `warnings`. There is only one question, so it also
-    /// names the outages in `traffic`.
-    pub fn ask_about(
+    /// Fails if the change from `state` to `wanted` must not be made. There is only one question, so
+    /// it names all that needs consent.
+    pub fn check_change(
         self,
+        (state, wanted): (&ClusterState, &RuleSet),
         warnings: &[Warning],
         traffic: &TrafficEffect,
     ) -> Result<(), AdminError> {
-        if !self.ask || !warnings.iter().any(Warning::needs_consent) {
+        let all = warnings.iter().map(ToString::to_string).chain(traffic.warnings());
+        self.refuse_if_strict(&Vec::from_iter(all))?;
+        let harmful = warnings.iter().filter(|warning| needs_consent(warning, state, wanted));
+        self.ask_about(traffic.outages().into_iter().chain(harmful.map(ToString::to_string)))
+    }
+
+    /// Fails if a change with this effect must not be made.
+    pub fn check(self, traffic: &TrafficEffect) -> Result<(), AdminError> {
+        self.refuse_if_strict(&traffic.warnings())?;
+        self.ask_about(traffic.outages())
+    }
+
+    pub fn refuse_if_strict(self, warnings: &[String]) -> Result<(), AdminError> {
+        if !self.strict || warnings.is_empty() {
             return Ok(());
         }
-        let outages = traffic.removed.iter().filter(|removal| removal.is_outage());
-        let mut lines: Vec<String> = outages.map(describe::removal).collect();
-        lines.extend(warnings.iter().map(ToString::to_string));
-        Err(AdminError::Unconfirmed(lines.join("; ")))
+        Err(AdminError::Warned(warnings.iter().map(|line| format!("warning: {line}")).collect()))
+    }
+
+    fn ask_about(self, harms: impl IntoIterator<Item = String>) -> Result<(), AdminError> {
+        let harms = Vec::from_iter(harms);
+        if !self.ask || harms.is_empty() {
+            return Ok(());
+        }
+        Err(AdminError::Unconfirmed(harms.join("; ")))
+    }
+}
+
+/// True if the change from `state` to `wanted` stops a service or VIP as `warning` says, or takes
+/// another machine's address. A fault that the cluster already has needs no consent.
+fn needs_consent(warning: &Warning, state: &ClusterState, wanted: &RuleSet) -> bool {
+    match warning {
+        Warning::VipAnswers { .. } => true,
+        Warning::VipIsAHostsAddress { vip, address, node } => {
+            let is_shared = wanted.vips.get(vip).is_some_and(|group| {
+                let takes_over = group.vrrp.is_some() || group.preference.only.iter().eq([node]);
+                group.mode.uses_bgp() || takes_over && state.is_director(node)
+            });
+            let mut current = state.rules.vips.values().filter(|group| !group.is_external());
+            !is_shared && !current.any(|group| group.addresses.contains(address))
+        }
+        Warning::NoDirectorHasInterface { holder, .. } => holder.is_some(),
+        Warning::SourceNatOnBridge { service, .. } => {
+            let current = state.rules.services.get(service);
+            let mut servers = current.iter().flat_map(|service| service.servers.values());
+            !servers.any(|server| server.forward == ForwardMethod::SourceNat)
+        }
+        _ => false,
     }
 }
 
@@ -86,7 +137,7 @@ impl Change {
         Ok(Self {
             author,
             guard: TrafficGuard::default(),
-            drain: drain_time(options.drain_s)?.or(source.default_drain()),
+            drain: drain_time(options.drain_s)?,
             source,
             message: one_line("message", &options.message.unwrap_or_default(), MAX_MESSAGE_CHARS)?,
             confirm_within: time("confirmation", options.confirm_within_s, CONFIRM_WITHIN)?,
@@ -145,9 +196,48 @@ pub struct TrafficEffect {
 }
 
 impl TrafficEffect {
-    /// True if a person should confirm the change.
-    pub fn needs_consent(&self) -> bool {
-        self.removed.iter().any(Removal::is_outage) || !self.emptied_by_rollback.is_empty()
+    /// The warnings that a command prints, one line each.
+    pub fn warnings(&self) -> Vec<String> {
+        self.lines(Removal::is_warned_of)
+    }
+
+    /// Those of the warnings that need consent.
+    pub fn outages(&self) -> Vec<String> {
+        self.lines(Removal::is_outage)
+    }
+
+    /// Lists servers last, since there may be thousands.
+    fn lines(&self, is_listed: fn(&Removal) -> bool) -> Vec<String> {
+        let mut listed: Vec<_> = self.removed.iter().filter(|one| is_listed(one)).collect();
+        listed.sort_by_key(|removal| removal.kind == RemovalKind::Server);
+        let more = listed.len().saturating_sub(NAMED);
+        let mut lines: Vec<_> = listed.into_iter().take(NAMED).map(describe::removal).collect();
+        lines.extend((more > 0).then(|| format!("... and {more} more")));
+        lines.extend(describe::at_rollback(&self.emptied_by_rollback));
+        lines
+    }
+
+    /// Accepts the removal of what `wanted` omits: all of it with `prune`, and otherwise the
+    /// services and VIPs that no client uses.
+    #[must_use]
+    pub fn accepting(mut self, wanted: &RuleSet, prune: bool) -> Self {
+        let kept: BTreeSet<_> = wanted.vips.values().flat_map(|group| &group.addresses).collect();
+        for removal in &mut self.removed {
+            let may_go = prune || !removal.has_traffic;
+            removal.is_accepted = match removal.kind {
+                RemovalKind::Vip => {
+                    may_go && !removal.addresses.iter().any(|vip| kept.contains(vip))
+                }
+                RemovalKind::Service => may_go,
+                RemovalKind::AllServers => {
+                    let name = removal.name.parse::<ServiceName>().ok();
+                    let service = name.and_then(|name| wanted.services.get(&name));
+                    prune && service.is_some_and(|service| service.servers.is_empty())
+                }
+                RemovalKind::Server => prune && !removal.changes_method,
+            };
+        }
+        self
     }
 }
 
@@ -170,16 +260,26 @@ pub struct Removal {
     /// The server stays, with a method of forwarding that its open connections do not have.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub changes_method: bool,
+    /// The configuration omits it, and `prune` allows that or no client uses it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_accepted: bool,
 }
 
 impl Removal {
     /// True for a service that loses its last server, and for a service or VIP in use that stops.
     pub fn is_outage(&self) -> bool {
         match self.kind {
-            RemovalKind::AllServers => true,
-            RemovalKind::Vip | RemovalKind::Service => self.has_traffic,
+            RemovalKind::AllServers => !self.is_accepted,
+            RemovalKind::Vip | RemovalKind::Service => !self.is_accepted && self.has_traffic,
             RemovalKind::Server => false,
         }
+    }
+
+    fn is_warned_of(&self) -> bool {
+        // The second that `leave` allows is too short for a long connection.
+        let ends_connections =
+            self.drain_s.is_none_or(|seconds| seconds <= 1) && self.open_connections != Some(0);
+        !self.is_accepted && (self.kind != RemovalKind::Server || ends_connections)
     }
 }
 
@@ -274,6 +374,40 @@ pub enum ProbeResult {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use lvs_model::state::fixture::{cluster, web};
+
+    fn stopping(kind: RemovalKind, has_traffic: bool) -> TrafficEffect {
+        let removal = Removal {
+            kind,
+            name: "http".to_owned(),
+            open_connections: Some(has_traffic.into()),
+            has_traffic,
+            drain_s: None,
+            addresses: Vec::new(),
+            changes_method: false,
+            is_accepted: false,
+        };
+        TrafficEffect { removed: vec![removal], ..TrafficEffect::default() }
+    }
+
+    #[test]
+    fn outage_needs_consent_and_any_warning_fails_strict() {
+        use RemovalKind::{AllServers, Server, Service};
+        for (kind, has_traffic, prune, expected) in [
+            (Service, true, false, [true, true]),
+            (Service, true, true, [false, false]),
+            (Service, false, false, [false, false]),
+            (AllServers, false, true, [true, true]),
+            (Server, true, false, [false, true]),
+        ] {
+            let traffic = stopping(kind, has_traffic).accepting(&web(), prune);
+            let refuses = [false, true].map(|strict| {
+                let guard = TrafficGuard { strict, ask: true, prune };
+                guard.check_change((&cluster(), &web()), &[], &traffic).is_err()
+            });
+            assert_eq!(refuses, expected, "{kind:?}, traffic {has_traffic}, prune {prune}");
+        }
+    }
 
     fn change(options: ChangeOptions) -> Result<Change, AdminError> {
         Change::new(Author("ann".to_owned()), ChangeSource::File, options)
@@ -288,18 +422,6 @@ mod tests {
         assert_eq!(message(" 扩容\r\n\nr4 \x1b[2J"), Ok(Some("扩容 r4 ?[2J".to_owned())));
         assert_eq!(message(" \n"), Ok(None));
         assert!(message(&"é".repeat(500)).is_ok() && message(&"é".repeat(501)).is_err());
-    }
-
-    #[test]
-    fn rollback_drains_only_on_request() {
-        let drain = |source, drain_s| {
-            let options = ChangeOptions { drain_s, ..ChangeOptions::default() };
-            let change = Change::new(Author("ann".to_owned()), source, options).unwrap();
-            change.drain.map(|time| time.as_secs())
-        };
-        assert_eq!(drain(ChangeSource::File, None), None);
-        assert_eq!(drain(ChangeSource::Rollback { to: 1 }, None), Some(0));
-        assert_eq!(drain(ChangeSource::Rollback { to: 1 }, Some(5)), Some(5));
     }
 
     #[test]

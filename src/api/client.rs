@@ -423,7 +423,7 @@ impl Client {
     ) -> Result<T, ClientError> {
         let body =
             serde_json::to_vec(body).map_err(|error| ClientError::Protocol(error.to_string()))?;
-        let TrafficGuard { strict, ask } = self.guard;
+        let TrafficGuard { strict, ask, .. } = self.guard;
         let path =
             &with_query(path, &[("strict", strict.then_some(true)), ("ask", ask.then_some(true))]);
         // A change may have to wait for an earlier one.

@@ -140,7 +140,7 @@ impl Fake {
             state.check_change(&revise.note.source, confirm_within.is_some())?;
         }
         revise.confirm_within = confirm_within;
-        revise.drain = drain;
+        revise.drain = drain.or(revise.drain);
         let unix_s = unix_now().as_secs();
         state.apply_at(&Command::Revise(revise.into()), unix_s)?;
         let confirm_within_s = state.confirm_within_s(state.revision, unix_s);

@@ -46,7 +46,7 @@ pub(super) use switchover::moves;
 pub(super) use takeover::{takeover_plan, takeover_result};
 pub(super) use text::Palette;
 pub(super) use top::{to_ascii, top};
-pub(super) use traffic_effect::{member_warnings, traffic_effect, traffic_warnings};
+pub(super) use traffic_effect::{traffic_effect, traffic_warnings};
 pub(super) use verify::verification;
 
 /// The terminal width that every table fits.

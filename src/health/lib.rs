@@ -37,6 +37,7 @@ pub use probes::io::{
     ping,
     post::{Deadline, PostConnection, read_file},
     probe::probe,
+    reach::{Reach, reach},
     refusals::check_refusals,
 };
 pub use result::{ProbeOutcome, ProbeResult};

@@ -7,7 +7,6 @@ use crate::{
     ledger::{At, Found, ITEM_BYTES, Ledger},
     names::{self, TakenNames},
     plan::{Address, Check, ElectionDraft, Group, Host, Listener, Plan, Service},
-    table::OutputValue,
 };
 use lvs_model::{ForwardMethod, config::value::MAX_ADDRESSES};
 use std::{
@@ -336,20 +335,11 @@ fn inhibits(service: &mut Service, ledger: &Ledger) -> bool {
     let Some(at) = service.inhibit.filter(|_| service.checks().next().is_some()) else {
         return false;
     };
-    let has_fallback = |flag: &OutputValue| matches!(flag, OutputValue::Text(flag) if flag.ends_with("-fallback") || flag == "flag-1");
-    let has_fallback = matches!(
-        service.keys.get("scheduler_flags"), Some(OutputValue::List(flags)) if flags.iter().any(has_fallback)
-    );
     let name = &service.name;
-    let is_hashed_to_failed = match service.keys.text("scheduler") {
-        Some("dh") => true,
-        Some("sh" | "mh") => !has_fallback,
-        _ => false,
-    };
-    if is_hashed_to_failed {
+    if service.keys.text("scheduler") == Some("dh") {
         let note = format!(
             "{name} does not keep failed servers, so the clients of others may be hashed anew: use \
-             `sh` or `mh` with its fallback flag"
+             `sh` or `mh`"
         );
         ledger.refuse(at, note);
         return false;

@@ -97,6 +97,8 @@ const ADDITIONS: &[Addition] = &[
     added(7, &["VerdictReason"], "never_up", "a server that has never been up"),
     added(7, &["ClusterState"], "files", "the record of a director's cluster file"),
     added(7, &["Command"], "FileRecorded", "the record of a director's cluster file"),
+    added(7, &["DrainingServer"], "moves_clients", "the default drain of removed servers"),
+    added(7, &["Command"], "DrainsCut", "the early end of a removed server's drain"),
 ];
 
 /// A field or variant that older builds do not know.

@@ -16,6 +16,8 @@ const MAX_ADDRESSES: usize = 12;
 const MAX_INTERFACE_ALIASES: usize = 8;
 /// Maximum VRF interfaces in gossip.
 const MAX_IN_VRF: usize = 8;
+/// Maximum bridges of each family in gossip.
+const MAX_BRIDGES: usize = 4;
 /// Maximum missing modules in gossip.
 const MAX_MODULES: usize = 24;
 /// Maximum TCP ports in gossip.
@@ -63,6 +65,12 @@ pub struct NodeNetwork {
     /// The interfaces that belong to a VRF.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub in_vrf: BTreeSet<String>,
+    /// The bridges that pass IPv4 packets to the firewall.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub calls_iptables: BTreeSet<String>,
+    /// The same for IPv6.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub calls_ip6tables: BTreeSet<String>,
     /// The interfaces of VIPs on which the other hosts have stopped responding.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub silent: BTreeSet<String>,
@@ -98,7 +106,15 @@ impl NodeNetwork {
             .take(MAX_INTERFACES)
             .cloned()
             .collect();
+        // Those of containers come last.
+        let bridges = |all: &BTreeSet<String>| {
+            let mut names = Vec::from_iter(all.intersection(&known).cloned());
+            names.sort_by_key(|name| name.starts_with("br-") || name.starts_with("fwbr"));
+            names.into_iter().take(MAX_BRIDGES).collect()
+        };
         Self {
+            calls_iptables: bridges(&self.calls_iptables),
+            calls_ip6tables: bridges(&self.calls_ip6tables),
             // An omitted interface may be the one that the configuration refers to.
             more: self.more
                 || known.len() < self.interfaces.len()
@@ -137,6 +153,8 @@ impl NodeNetwork {
             && self.addresses.len() <= MAX_ADDRESSES
             && self.called.len() <= MAX_INTERFACE_ALIASES
             && self.in_vrf.is_subset(&self.interfaces)
+            && self.calls_iptables.is_subset(&self.interfaces)
+            && self.calls_ip6tables.is_subset(&self.interfaces)
             && self.silent.is_subset(&self.interfaces)
             && self.missing_modules.len() <= MAX_MODULES
             && self

@@ -93,26 +93,17 @@ impl Scheduler {
     }
 
     /// True if the scheduler picks a server regardless of weight and then rejects the client if
-    /// that weight is 0 (`ip_vs_sh_reassign`, `ip_vs_mh_get` and `ip_vs_dh_schedule` in the
-    /// kernel).
-    pub const fn rejects_clients_at_weight_zero(&self, flags: SchedulerFlags) -> bool {
+    /// that weight is 0 (`ip_vs_dh_schedule` in the kernel). `sh` and `mh` would too, but the agent
+    /// always sets their fallback flag.
+    pub const fn rejects_clients_at_weight_zero(&self) -> bool {
+        matches!(self, Scheduler::Dh)
+    }
+
+    /// The flags that IPVS gets for these configured ones.
+    pub fn flags_in_kernel(&self, configured: SchedulerFlags) -> SchedulerFlags {
         match self {
-            Scheduler::Sh | Scheduler::Mh => {
-                flags.bits() & SchedulerFlags::HASH_FALLBACK.bits() == 0
-            }
-            Scheduler::Dh => true,
-            Scheduler::Rr
-            | Scheduler::Wrr
-            | Scheduler::Lc
-            | Scheduler::Wlc
-            | Scheduler::Lblc
-            | Scheduler::Lblcr => false,
-            Scheduler::Sed
-            | Scheduler::Nq
-            | Scheduler::Fo
-            | Scheduler::Ovf
-            | Scheduler::Twos
-            | Scheduler::Other(_) => false,
+            Scheduler::Sh | Scheduler::Mh => configured | SchedulerFlags::HASH_FALLBACK,
+            _ => configured,
         }
     }
 

@@ -47,7 +47,7 @@ pub struct Service {
     /// The form that `export` prints, if it cannot derive one from the other fields.
     #[serde(default, skip_serializing_if = "is_default")]
     pub written: Option<Shared<WrittenService>>,
-    /// How long a server that is removed from the service keeps its connections.
+    /// How long a removed server keeps all its clients. By default it only finishes its connections.
     #[serde(default, skip_serializing_if = "is_default")]
     pub drain_removed: Option<Duration>,
 }

@@ -34,7 +34,7 @@ pub use changed_keys::KeyChange;
 pub use cluster_state::{ClusterState, MAX_MEMBERS, NodeMaintenance, RemovedServer};
 pub use command::{Command, CommandRefusal, Guarded, Joining, VerdictChange};
 pub use diff::{Difference, diff};
-pub use draining::{Draining, DrainingServer, MAX_DRAIN};
+pub use draining::{Draining, DrainingServer, FINISHES_FROM, MAX_DRAIN};
 pub use edit::RulesEdit;
 pub use file_records::{FILE_RECORDS_LEVEL, FileRecord, FileVersion};
 pub use history::{EventBaseline, Origin};

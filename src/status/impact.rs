@@ -2,14 +2,18 @@
 //!
 //! The result is a pair of states, which are compared like those of `apply`.
 
-use lvs_cluster::{directors::Directors, gossip::ClusterView};
+use lvs_cluster::{
+    directors::{Directors, Unable},
+    gossip::{ClusterView, NodeView},
+};
 use lvs_dataplane::{
     kernel::Listing,
     reconcile::{self, PoolEvidence, Removed, RemovedPart, takes_new},
 };
 use lvs_diagnostics::Gossiped;
 use lvs_model::{
-    MaintenanceChange, NodeName, RealServer, Role, Service, ServiceName, VipGroup, VipName, Weight,
+    Holding, MaintenanceChange, NodeName, RealServer, Role, Service, ServiceName, VipGroup,
+    VipName, Weight,
     primary::{RoleOf, RoleRecord},
     state::{ClusterState, Command, RuleSet, Target},
     verdict::DynamicWeight,
@@ -64,17 +68,29 @@ impl Impact {
     /// holds none.
     pub fn with_vips(mut self, view: &ClusterView, stopped: Option<&NodeName>) -> Self {
         let has_director = |state: &ClusterState, group: &VipGroup, except: Option<&NodeName>| {
-            let able: Vec<_> = Directors::new(state, view).standbys(group).collect();
+            let directors = Directors::new(state, view);
+            let able: Vec<_> = directors.standbys(group).collect();
             let mut names = state.directors().map(|node| &node.name);
             names.any(|name| {
-                Some(name) != except && (able.contains(&name) || view.holds(name, &group.name))
+                Some(name) != except
+                    && (able.contains(&name)
+                        || view.holds(name, &group.name) && group.preference.allows(name)
+                        // The change itself has only just allowed it.
+                        || directors.unable(name, group) == Some(Unable::Lagging))
             })
         };
-        let groups = self.before.rules.vips.values().filter(|group| !group.is_external());
-        let lost = groups.filter(|group| {
-            has_director(&self.before, group, None) && !has_director(&self.after, group, stopped)
-        });
+        let is_lost = |group: &&VipGroup| {
+            let changed = self.after.rules.vips.get(&group.name).filter(|new| !new.is_external());
+            changed.is_some_and(|changed| !has_director(&self.after, changed, stopped))
+                && !group.is_external()
+                && has_director(&self.before, group, None)
+                && !has_foreign_master(&self.before, view, &group.name)
+        };
+        let lost = self.before.rules.vips.values().filter(is_lost);
         let lost: BTreeSet<&VipName> = lost.map(|group| &group.name).collect();
+        if lost.is_empty() {
+            return self;
+        }
         self.after.rules.vips.retain(|name, _| !lost.contains(name));
         self.after.rules.services.retain(|_, service| !lost.contains(&service.vip));
         self
@@ -93,6 +109,14 @@ impl Impact {
             | RemovedPart::Method(_) => None,
         })
     }
+}
+
+/// True if a VRRP router outside the cluster serves the group.
+fn has_foreign_master(state: &ClusterState, view: &ClusterView, vip: &VipName) -> bool {
+    let follows_one = |node: &NodeView| {
+        node.live && matches!(node.holding.get(vip), Some(Holding::Backup { master: Some(_), .. }))
+    };
+    Directors::new(state, view).latest_holder(vip).is_none() && view.nodes.values().any(follows_one)
 }
 
 /// The services that go down if the unconfirmed change is rolled back, because none of their former
@@ -168,7 +192,9 @@ impl PoolEvidence for SideEvidence<'_> {
             return self.gossip.weight_so_far(service, server);
         }
         let node = self.state().node_of(server).filter(|_| !server.agentless);
-        let is_absent = node.is_some_and(|node| self.absent.contains(&node.name));
+        let is_absent = node.is_some_and(|node| {
+            self.absent.contains(&node.name) || !node.roles.has(Role::RealServer)
+        });
         (!is_absent).then_some(server.weight.max(Weight(1)))
     }
 }

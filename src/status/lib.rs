@@ -30,9 +30,7 @@ mod warnings;
 pub mod world;
 
 pub use conditions::{
-    Lasted, StartTimes,
-    changes::unsafe_rollback,
-    notes,
+    Lasted, StartTimes, notes,
     own::{RETRIES, kernel_fault},
     start_times,
 };

@@ -4,7 +4,7 @@ use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::reconcile::{Pool, Supply, judge, takes_new};
 use lvs_diagnostics::Gossiped;
 use lvs_model::{
-    Claim, Code, Fault, Halt, Scheduler, Service, ServiceName, Subject,
+    Claim, Code, Fault, Halt, Service, ServiceName, Subject,
     state::{ClusterState, Command, RuleSet, Target},
 };
 use std::collections::BTreeSet;
@@ -35,12 +35,12 @@ pub fn consequences(state: &ClusterState, view: &ClusterView, changed: &[Target]
             lines.push(format!(
                 "service {name}: no server accepts new connections{whose} now{outcome}"
             ));
-        } else if let Some(advice) = weight_zero_advice(service)
-            .filter(|_| changed.iter().any(|target| is_quiesced(state, target, service)))
+        } else if service.scheduler.rejects_clients_at_weight_zero()
+            && changed.iter().any(|target| is_quiesced(state, target, service))
         {
             lines.push(format!(
                 "service {name}: the {} scheduler still sends some clients to a server of weight \
-                 0, and they fail: {advice}",
+                 0, and they fail: disable the server",
                 service.scheduler
             ));
         }
@@ -61,17 +61,6 @@ fn is_quiesced(state: &ClusterState, target: &Target, service: &Service) -> bool
     // Directors keep clients away from a reserve of weight 0 with any scheduler.
     let is_reserve = service.servers.get(&target.server).is_some_and(|server| server.backup);
     target.service == service.name && !is_disabled && !is_reserve && is_set_aside(state, target)
-}
-
-/// Returns advice if the scheduler sends clients to servers of weight 0.
-fn weight_zero_advice(service: &Service) -> Option<String> {
-    let advice = match &service.scheduler {
-        hashing @ (Scheduler::Sh | Scheduler::Mh) => {
-            format!("set the {hashing}-fallback flag, or disable the server")
-        }
-        _ => "disable the server".to_owned(),
-    };
-    service.scheduler.rejects_clients_at_weight_zero(service.scheduler_flags).then_some(advice)
 }
 
 /// The note on nodes in maintenance.

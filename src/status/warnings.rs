@@ -459,9 +459,53 @@ impl<'a> WarningInput<'a> {
     /// Warns of settings that IPVS cannot implement as written, once per kind and service.
     fn kernel_limits(&self, rules: &RuleSet) -> Vec<Warning> {
         let of_service = |service: &Service| {
-            one_packet(service).into_iter().chain(self.outside_vrf(rules, service))
+            let of_directors = [self.outside_vrf(rules, service), self.on_bridge(rules, service)];
+            one_packet(service).into_iter().chain(of_directors.into_iter().flatten())
         };
         rules.services.values().flat_map(|service| of_service(service)).take(MAX_EXAMINED).collect()
+    }
+
+    /// Source NAT fails if packets come and go through one bridge that calls the firewall. With the
+    /// servers behind another interface, it works.
+    fn on_bridge(&self, rules: &RuleSet, service: &Service) -> Option<Warning> {
+        let group = rules.vips.get(&service.vip)?;
+        let translated = || servers(service).filter(|one| one.forward == ForwardMethod::SourceNat);
+        translated().next()?;
+        let vips = rules.addresses_of(service);
+        for node in self.directors().filter(|name| group.preference.allows(name)) {
+            let Some((peer, network)) = self.peer(node).zip(self.network(node)) else { continue };
+            for &vip in &vips {
+                let interface =
+                    network.local_interface(group.interface_of(vip), self.one_interface);
+                let (bridges, tables) = match vip {
+                    IpAddr::V4(_) => (&network.calls_iptables, "iptables"),
+                    IpAddr::V6(_) => (&network.calls_ip6tables, "ip6tables"),
+                };
+                if !bridges.contains(interface) {
+                    continue;
+                }
+                let Some(lan) = peer.neighbours.lans.get(interface) else { continue };
+                let is_on_it =
+                    |address: &IpAddr| lan.networks.iter().any(|of| of.contains(*address));
+                let mut own = network.addresses.iter().filter(|own| own.is_ipv4() == vip.is_ipv4());
+                let is_only_way_out = own.all(is_on_it);
+                let is_behind_it = |server: &RealServer| {
+                    server.address.is_ipv4() == vip.is_ipv4()
+                        && !server.address.is_loopback()
+                        && !network.addresses.contains(&server.address)
+                        && (is_only_way_out || is_on_it(&server.address))
+                };
+                if translated().any(is_behind_it) {
+                    return Some(Warning::SourceNatOnBridge {
+                        service: service.name.clone(),
+                        node: node.clone(),
+                        interface: interface.to_owned(),
+                        tables: tables.to_owned(),
+                    });
+                }
+            }
+        }
+        None
     }
 
     /// The agent routes IPVS traffic into a VRF only for servers on the director's own networks.

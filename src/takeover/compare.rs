@@ -15,8 +15,8 @@ use lvs_dataplane::{
     reconcile::full_table,
 };
 use lvs_model::{
-    Listener, RealServer, Service, VipGroup, VipName, VrrpInstance, is_link_scoped, state::RuleSet,
-    vrrp_router::advertised,
+    Listener, RealServer, Scheduler, Service, VipGroup, VipName, VrrpInstance, is_link_scoped,
+    state::RuleSet, vrrp_router::advertised,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -244,7 +244,13 @@ fn service_differences(
 ) -> Vec<Mismatch> {
     // The kernel also stores a timeout and a netmask for services that do not use them.
     let effective = |options: &ServiceOptions| {
-        (options.scheduler.clone(), options.flags, options.persistence(key.family()))
+        // The fallback that the agent adds moves only clients that get no response.
+        let flags = match options.scheduler.parse::<Scheduler>() {
+            Ok(scheduler) => scheduler.flags_in_kernel(options.scheduler_flags()),
+            Err(_) => options.scheduler_flags(),
+        };
+        let options = options.clone().with_flags(flags, options.is_one_packet());
+        (options.persistence(key.family()), options.scheduler, options.flags)
     };
     let options = (effective(&live.options) != effective(&wanted.options)).then(|| {
         Mismatch::Options { key, live: live.options.clone(), wanted: wanted.options.clone() }

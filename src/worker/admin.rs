@@ -15,6 +15,7 @@ mod members;
 mod monitor;
 mod node_maintenance;
 pub mod reloads;
+mod removed_servers;
 mod renamed_groups;
 mod restarts;
 pub mod revise;
@@ -309,7 +310,8 @@ impl ServersAdmin for Agent {
         Box::pin(async move {
             let member = self.member()?;
             maintenance::require_director(&member.state(), &self.config.node, request.change)?;
-            maintenance::change(&member, request, author, guard).await
+            let change = |request| maintenance::change(&member, request, author, guard);
+            removed_servers::with_removed(&member, request, change).await
         })
     }
 

@@ -6,7 +6,8 @@
 //! - `process` is the main loop, `reload` loads edited files, and `admin` implements the admin API.
 //! - `lifecycle` starts and stops the cluster member, and connects its tasks.
 //! - `event_log` feeds the event log and the notifications.
-//! - `verdict_task` commits verdicts; `expiry` removes dead servers.
+//! - `verdict_task` commits verdicts; `expiry` removes dead servers, and `removed_servers_task`
+//!   ends their drains.
 //! - `dispatch` derives each task's inputs from the replicated state, gossip and local results.
 
 mod admin;
@@ -17,6 +18,7 @@ mod faults_task;
 mod lifecycle;
 mod process;
 mod reload;
+mod removed_servers_task;
 mod verdict_task;
 
 pub use lifecycle::boot::add_boot_addresses;

@@ -5,7 +5,9 @@ use crate::{
         Author, Requester,
         RouteAccess::{self, Read},
     },
-    change::{Change, ChangeOptions, Rollout, ServiceProbes, TrafficEffect, drain_time},
+    change::{
+        Change, ChangeOptions, Rollout, ServiceProbes, TrafficEffect, TrafficGuard, drain_time,
+    },
     error::{AdminError, AdminFuture},
     failure::FailureResponse,
     handler::{Api, JsonBody, LargeJson, UrlQuery, json_response, read, run_blocking, slow_read},
@@ -211,10 +213,10 @@ pub struct ApplyRequest {
     /// Refuse the change if the current revision differs from this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base_revision: Option<u64>,
-    /// Allow an empty file, which deletes the whole configuration.
+    /// Allow removals, also by an empty file, which deletes the whole configuration.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub prune: bool,
-    /// Refuse when there are warnings, or a service would lose its last server in rotation.
+    /// Refuse the change if it has any warning.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub strict: bool,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -324,6 +326,7 @@ async fn plan(
         slow_read(api.admin.traffic_effect(wanted.clone(), drain))
     )?;
     let warnings = [warnings, pitfalls].concat();
+    let traffic = traffic.accepting(&wanted, request.prune);
     let notes = read(notes(&api, config_notes(&api, &wanted).await)).await?;
     json_response(PlanResponse { revision, changes, warnings, notes, traffic, confirm_within_s })
         .await
@@ -332,16 +335,17 @@ async fn plan(
 async fn apply(
     State(api): State<Api<dyn RulesAdmin>>,
     author: Author,
+    guard: UrlQuery<TrafficGuard>,
     body: JsonBody<ApplyRequest>,
 ) -> Result<LargeJson<ApplyResponse>, FailureResponse> {
     let Json(request) = body?;
     let mut change = Change::new(author, ChangeSource::File, request.options)?;
-    change.guard.strict = request.strict && !request.prune;
+    let Query(TrafficGuard { strict, ask, .. }) = guard?;
+    change.guard = TrafficGuard { strict: strict || request.strict, ask, prune: request.prune };
     let before = read(api.admin.state()).await?;
     let files = FurtherFile::join(request.file_name, request.text, request.more_files);
     let compared = parse(files, request.prune, before, false).await?;
-    json_response(commit(&api, compared, request.base_revision, request.strict, change).await?)
-        .await
+    json_response(commit(&api, compared, request.base_revision, change).await?).await
 }
 
 /// A configuration, compared with the current one.
@@ -352,17 +356,15 @@ pub(super) struct Compared {
     pub(super) pitfalls: Vec<Warning>,
 }
 
-/// Replaces the configuration. With `strict`, warnings prevent that.
+/// Replaces the configuration, if the change's guard allows that.
 pub(super) async fn commit(
     api: &Api<dyn RulesAdmin>,
     Compared { wanted, changes, pitfalls }: Compared,
     base: Option<u64>,
-    strict: bool,
     change: Change,
 ) -> Result<ApplyResponse, FailureResponse> {
     let admin = api.admin.clone();
     let file_notes = config_notes(api, &wanted).await;
-    let has_changes = !changes.is_empty();
     // Hold the change lock across both, so that this node changes nothing in between.
     let work = async move {
         let (warnings, traffic) = tokio::try_join!(
@@ -370,14 +372,8 @@ pub(super) async fn commit(
             admin.traffic_effect(wanted.clone(), change.drain)
         )?;
         let warnings = [warnings, pitfalls].concat();
-        if strict && !warnings.is_empty() {
-            return Err(AdminError::Warned(
-                warnings.iter().map(|warning| format!("warning: {warning}")).collect(),
-            ));
-        }
-        if has_changes {
-            change.guard.ask_about(&warnings, &traffic)?;
-        }
+        let traffic = traffic.accepting(&wanted, change.guard.prune);
+        change.guard.check_change((&*admin.state().await?, &wanted), &warnings, &traffic)?;
         admin.apply(wanted, base, change).await.map(|applied| (applied, warnings, traffic))
     };
     let (ApplyOutcome { revision, changed, confirm_within_s }, warnings, traffic) =

@@ -277,7 +277,7 @@ async fn rollback(
     }
     let to = state.rollback_target(request.revision).map_err(AdminError::from)?;
     let mut change = Change::new(author, ChangeSource::Rollback { to }, request.options)?;
-    change.guard = guard?.0;
+    change.guard = TrafficGuard { prune: request.prune, ..guard?.0 };
     let relabelled = state.label_changes(state.revision, to);
     let rebuilt = move || {
         let wanted = state.rules_at(to)?;
@@ -294,7 +294,7 @@ async fn rollback(
     }
     let changes = changes.into_iter().chain(relabelled.differences()).collect();
     let compared = Compared { wanted, changes, pitfalls: Vec::new() };
-    json_response(commit(&api, compared, Some(current), false, change).await?).await
+    json_response(commit(&api, compared, Some(current), change).await?).await
 }
 
 async fn confirm(

@@ -79,7 +79,7 @@ impl MaintenanceRequest {
 }
 
 /// Confirms that the change is committed.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct MaintenanceResponse {
     /// False if all the servers were already in this state.
     pub changed: bool,

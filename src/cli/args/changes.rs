@@ -17,8 +17,7 @@ pub struct ChangeArgs {
     /// Roll back unless `lvs-agent confirm` follows within this time, such as 2m.
     #[arg(long, value_name = "TIME", value_parser = timeout)]
     pub confirm_within: Option<Duration>,
-    /// Let removed servers keep their connections for this time [default: `drain_removed`; 0 in a
-    /// rollback].
+    /// Let removed servers keep all their clients for this time; 0 resets their connections.
     #[arg(long, value_name = "TIME", value_parser = timeout)]
     pub drain: Option<Duration>,
 }
@@ -33,13 +32,13 @@ impl ChangeArgs {
     }
 }
 
-/// Options of every command that can take a service's last server out.
+/// Options of every command that can stop a service or VIP.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ClapArgs)]
 pub struct GuardArgs {
-    /// Refuse if a service would lose its last server in rotation, or a service or VIP would stop.
+    /// Refuse if there is any warning.
     #[arg(long)]
     pub strict: bool,
-    /// Do not ask before a service or VIP stops.
+    /// Go on where the command would ask or refuse, as before an outage.
     #[arg(long, short)]
     pub yes: bool,
 }
@@ -107,7 +106,7 @@ pub struct RollbackArgs {
     /// Refuse unless the configuration is at this revision.
     #[arg(long, value_name = "N")]
     pub if_revision: Option<u64>,
-    /// Allow a revision without any `[[vip]]`, which deletes the whole configuration.
+    /// Allow the removal of services and VIPs in use, even of all by a revision without any.
     #[arg(long)]
     pub prune: bool,
     #[command(flatten)]
@@ -162,7 +161,8 @@ Examples:
   lvs-agent rollback
   lvs-agent rollback 5 --wait -m 'the new health check fails'
 
-Servers that it takes out lose their clients at once, unless you pass --drain.
+Servers that it takes out get no new clients, and finish their open TCP connections. To end those \
+too, pass --drain 0.
 
 Correct your cluster file too, or the next `apply` repeats the change. `lvs-agent export` prints \
 the current configuration.";

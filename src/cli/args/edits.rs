@@ -286,8 +286,8 @@ Examples:
   lvs-agent server set --pool app/web3 address=10.0.0.33";
 
 const SERVER_REMOVE_HELP: &str = "\
-Removes a real server from the configuration. That ends its connections, unless --drain or the \
-service's `drain_removed` gives them time.
+Removes a real server from the configuration. It gets no new clients, and five minutes to finish \
+its TCP connections. --drain or the service's `drain_removed` sets a time for all its clients.
 
 Examples:
   lvs-agent server remove http/web3 --drain 5m

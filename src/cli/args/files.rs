@@ -1,7 +1,7 @@
 //! Arguments and help of `validate`, `plan`, `apply` and `export`.
 
 use super::{
-    changes::{ChangeArgs, WaitArgs},
+    changes::{ChangeArgs, GuardArgs, WaitArgs},
     parse::timeout,
 };
 use clap::Args as ClapArgs;
@@ -35,14 +35,13 @@ pub struct PlanArgs {
     /// Exit with 10 if there are changes.
     #[arg(long, conflicts_with = "offline")]
     pub exit_code: bool,
-    /// Exit with 5 if there are warnings. Takes precedence over --exit-code.
+    /// Exit with 5 if `apply --strict` would refuse. Takes precedence over --exit-code.
     #[arg(long, conflicts_with = "offline")]
     pub strict: bool,
     /// Only validate the file, without contacting the agent.
     #[arg(long)]
     pub offline: bool,
-    /// Allow a file without any `[[vip]]`, which would delete the whole configuration. Also
-    /// suppresses warnings about services that are removed or lose all servers.
+    /// Do not warn of removals, and allow a file without any `[[vip]]`.
     #[arg(long)]
     pub prune: bool,
     /// Show the effect on traffic of `apply --drain TIME`.
@@ -63,16 +62,11 @@ pub struct ApplyArgs {
     /// Refuse unless the configuration is at this revision, as shown by `plan`.
     #[arg(long, value_name = "N")]
     pub if_revision: Option<u64>,
-    /// Allow a file without any `[[vip]]`, which deletes the whole configuration. Also suppresses
-    /// warnings about services that are removed or lose all servers.
+    /// Allow the removal of services and VIPs in use, even of all by a file without any `[[vip]]`.
     #[arg(long)]
     pub prune: bool,
-    /// Refuse the file if there are warnings, or a service would lose its last server in rotation.
-    #[arg(long)]
-    pub strict: bool,
-    /// Do not ask before a change that may do harm.
-    #[arg(long, short)]
-    pub yes: bool,
+    #[command(flatten)]
+    pub guard: GuardArgs,
     /// Probe the services and changed servers, and roll back if one breaks.
     #[arg(long)]
     pub verify: bool,
@@ -144,10 +138,9 @@ Examples:
   lvs-agent apply --if-revision 7 cluster.toml   # refuse if it has changed since
   lvs-agent apply --prune empty.toml             # delete the whole configuration
 
-On a terminal, it asks before any harm that `plan` foresees, such as a missing interface, an \
-address in use, or the end of open connections. In a script it prints the warnings and applies the \
-file anyway. With --strict, the agent refuses a file with warnings before changing anything (exit \
-code 5).
+If the file would stop a service or VIP that clients use, or take an address that another machine \
+has, it asks on a terminal and refuses elsewhere. --yes goes on, and --prune allows removals. With \
+--strict, it refuses a file with any warning.
 
 A file without any [[vip]] is refused unless --prune is given. `lvs-agent rollback` undoes the \
 change.

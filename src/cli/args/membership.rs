@@ -1,5 +1,6 @@
 //! Arguments and help of `init`, `join`, `leave` and `restart`.
 
+use super::changes::GuardArgs;
 use clap::Args as ClapArgs;
 use lvs_model::{Level, config::value::node_address};
 use std::{fmt, net::SocketAddr, path::PathBuf, str::FromStr};
@@ -56,12 +57,8 @@ pub struct LeaveArgs {
     /// Clean up locally without notifying the cluster, if it is gone or permanently unreachable.
     #[arg(long)]
     pub force: bool,
-    /// Do not prompt, even if this is the last node, or a service or VIP would stop.
-    #[arg(long)]
-    pub yes: bool,
-    /// Refuse if a service would lose its last server in rotation, or a VIP would stop.
-    #[arg(long)]
-    pub strict: bool,
+    #[command(flatten)]
+    pub guard: GuardArgs,
     /// Print JSON: the node, the cluster and whether the other nodes were notified.
     #[arg(long)]
     pub json: bool,
@@ -105,8 +102,8 @@ impl fmt::Debug for TokenText {
 
 pub(super) const INIT_HELP: &str = "\
 Creates a cluster with this node as its first member, including the CA, the node's certificate and \
-the gossip key. Run it once, on a director. It prints two `join` commands: one for any role, and \
-one that admits only real servers. Use that on real servers.
+the gossip key. Run it once, on a director. It prints two `join` commands: one that admits one node \
+with any role, and one for up to 16 real servers. `lvs-agent token create` makes further tokens.
 
 Examples:
   lvs-agent init
@@ -121,7 +118,7 @@ address of any other member; one responding seed is enough. Without seeds, those
 used.
 
 Examples:
-  lvs-agent join 10.0.0.11 --token lvs1_4f0k...
+  echo lvs1_4f0k... | lvs-agent join 10.0.0.11 --token-file -
   lvs-agent join 10.0.0.11,10.0.0.12:7400 --token-file token.txt
   ssh lb1 lvs-agent token create --json | jq -r .token | lvs-agent join 10.0.0.11 --token-file -
   lvs-agent join --timeout 600     # seeds from agent.toml, keys restored from a backup

@@ -137,7 +137,7 @@ Exit codes:
   0   success
   2   no such node
   4   no quorum
-  5   no other director can take over a VIP group, or refused by --strict
+  5   no other director can take over a VIP group, a service would stop, or --strict refuses
   11  --wait: connections remained at the timeout
   14  a moved group's [[resource]] units have not started";
 
@@ -162,4 +162,4 @@ Exit codes:
   0  success, or nothing to do
   1  some changes could not be reverted: run it again
   3  the guard is running but its worker does not respond
-  5  refused by --strict";
+  5  a service or VIP would stop, or --strict refuses";

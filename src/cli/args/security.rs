@@ -1,5 +1,6 @@
 //! Arguments and help of `node`, `token`, `identity`, `keys` and `ca`.
 
+use super::changes::GuardArgs;
 use super::parse::{label, roles};
 use clap::{Args as ClapArgs, Subcommand};
 use lvs_api::{IDENTITY_TTL_S, TOKEN_TTL_S, TOKEN_USES};
@@ -98,7 +99,7 @@ pub struct NodeRemoveArgs {
     /// Do not prompt for confirmation.
     #[arg(long, short)]
     pub yes: bool,
-    /// Refuse if a service would lose its last server in rotation, or a VIP would stop.
+    /// Refuse if there is any warning.
     #[arg(long)]
     pub strict: bool,
     /// Print one JSON object per node.
@@ -126,12 +127,8 @@ pub struct NodeRolesArgs {
     /// Comma-separated new roles: director, real-server, witness.
     #[arg(long, value_name = "ROLES", value_parser = roles)]
     pub roles: Roles,
-    /// Do not ask if a service or VIP with clients would stop.
-    #[arg(long, short)]
-    pub yes: bool,
-    /// Refuse if a service would lose its last server in rotation, or a VIP would stop.
-    #[arg(long)]
-    pub strict: bool,
+    #[command(flatten)]
+    pub guard: GuardArgs,
     /// Print JSON: the node and its roles.
     #[arg(long)]
     pub json: bool,
@@ -147,12 +144,8 @@ pub struct NodeLabelArgs {
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     #[arg(value_parser = lower_case_name::<LabelName>)]
     pub remove: Vec<LabelName>,
-    /// Do not ask if a service or VIP with clients would stop.
-    #[arg(long, short)]
-    pub yes: bool,
-    /// Refuse if a service would lose its last server in rotation, or a VIP would stop.
-    #[arg(long)]
-    pub strict: bool,
+    #[command(flatten)]
+    pub guard: GuardArgs,
     /// Print JSON: each node's labels.
     #[arg(long)]
     pub json: bool,

@@ -134,7 +134,7 @@ const ENABLE_STRICT: &str = "Refuse if the server is out for another user or ano
 
 /// Arguments of `enable`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
-#[command(mut_arg("strict", |arg| arg.help(ENABLE_STRICT)), mut_arg("yes", |arg| arg.hide(true)))]
+#[command(mut_arg("strict", |arg| arg.help(ENABLE_STRICT)))]
 pub struct EnableArgs {
     #[command(flatten)]
     pub of: ServersArgs,
@@ -246,8 +246,8 @@ Examples:
   lvs-agent drain 10.0.0.21 --json | jq -r '.servers[].service'
 
 A drained server does not count towards `floor`. If no other server remains, the sorry server \
-takes over. Without one, new clients get no response, so the command asks on a terminal, and \
---strict refuses.
+takes over. Without one, new clients get no response, so the command asks on a terminal and \
+refuses elsewhere, unless you pass --yes.
 
 --wait counts active connections (ActiveConn in `ipvsadm -L`) over all directors; with \
 [ipvs.sync], each counts once. A TCP connection whose client has vanished counts until IPVS \

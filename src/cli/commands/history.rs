@@ -34,13 +34,8 @@ pub(super) async fn diff(client: &Client, args: &DiffArgs) -> Result<Exit, Comma
 pub(super) async fn rollback(client: &Client, args: &RollbackArgs) -> Result<Exit, CommandFailure> {
     let RollbackArgs { revision, if_revision, prune, json, waiting, .. } = *args;
     let options = args.change.options();
-    let mut request = RollbackRequest { revision, base_revision: if_revision, prune, options };
-    if if_revision.is_none() && traffic_guard::may_ask(args.guard.yes) {
-        // "Previous" must not come to mean another revision while the question is open.
-        let query = HistoryQuery { limit: Some(0), ..HistoryQuery::default() };
-        request.base_revision = Some(client.history(query).await?.revision);
-    }
-    let request = &request;
+    let base_revision = pinned(client, if_revision, args.guard.yes).await?;
+    let request = &RollbackRequest { revision, base_revision, prune, options };
     let change = |client: Client| async move { client.rollback(request).await };
     let response = traffic_guard::send(client, args.guard, change).await??;
     if !json {
@@ -49,6 +44,19 @@ pub(super) async fn rollback(client: &Client, args: &RollbackArgs) -> Result<Exi
         terminal::warn(&render::traffic_warnings(&response.traffic));
     }
     rollout::finish(client, &response, None, waiting.limit(), json).await
+}
+
+/// The revision that a change must follow. An answer holds only for the one that it was given for.
+pub(super) async fn pinned(
+    client: &Client,
+    if_revision: Option<u64>,
+    yes: bool,
+) -> Result<Option<u64>, CommandFailure> {
+    if if_revision.is_some() || !traffic_guard::may_ask(yes) {
+        return Ok(if_revision);
+    }
+    let query = HistoryQuery { limit: Some(0), ..HistoryQuery::default() };
+    Ok(Some(client.history(query).await?.revision))
 }
 
 pub(super) async fn confirm(client: &Client, args: &ConfirmArgs) -> Result<Exit, CommandFailure> {

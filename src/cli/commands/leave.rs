@@ -1,24 +1,35 @@
 //! `lvs-agent leave`: removes this node from its cluster.
 
 use super::{member_status, print_change, traffic_guard};
-use crate::{CommandFailure, Exit, args::LeaveArgs, progress, render, terminal};
-use lvs_api::{Client, ClientError, LeaveRequest, MemberPlanRequest, UNCONFIRMED};
+use crate::{
+    CommandFailure, Exit,
+    args::{GuardArgs, LeaveArgs},
+    progress, render, terminal,
+};
+use lvs_api::{Client, ClientError, LeaveRequest, MemberPlanRequest, TrafficEffect, UNCONFIRMED};
 
 pub(super) async fn run(client: &Client, args: &LeaveArgs) -> Result<Exit, CommandFailure> {
-    let LeaveArgs { force, yes, strict, json } = *args;
-    let client = &traffic_guard::strict_client(client, strict);
+    let LeaveArgs { force, mut guard, json } = *args;
     let before = member_status(client).await?;
     let node = &before.this;
     let id = before.cluster.as_ref().map(|cluster| cluster.id.clone());
     let change =
         MemberPlanRequest { remove: [node.clone()].into(), ..MemberPlanRequest::default() };
-    let traffic = traffic_guard::check(client, change, yes || strict, "Leave anyway?").await?;
+    let traffic = traffic_guard::check(client, change, guard.strict).await?;
+    // The agent may have a question of its own.
+    let yes = guard.yes;
+    let outages = traffic.as_ref().map_or_default(TrafficEffect::outages);
+    if !yes && !outages.is_empty() {
+        traffic_guard::get_consent(outages.join("; "))?;
+        guard.yes = true;
+    }
     progress::step(if force {
         "reverting local changes without notifying the cluster"
     } else {
         "handing over and reverting local changes"
     });
-    match client.leave(&LeaveRequest { force, confirmed: yes }).await {
+    match traffic_guard::guarded(client, guard).leave(&LeaveRequest { force, confirmed: yes }).await
+    {
         // The agent would allow it, but wants the consequences confirmed first.
         Err(ClientError::Refused { code: UNCONFIRMED, body }) => {
             let consequence = body.error;
@@ -26,6 +37,7 @@ pub(super) async fn run(client: &Client, args: &LeaveArgs) -> Result<Exit, Comma
             if !terminal::confirm(&format!("{consequence}. Leave anyway?"), &no_terminal_hint)? {
                 return Err(CommandFailure::new(Exit::Failed, format!("{node} is still a member")));
             }
+            let client = traffic_guard::guarded(client, GuardArgs { yes: true, ..guard });
             client.leave(&LeaveRequest { force, confirmed: true }).await?;
         }
         result => result?,

@@ -3,10 +3,10 @@
 use super::{member_status, palette, print_change, print_json, print_table, traffic_guard};
 use crate::{
     CommandFailure, Exit,
-    args::{NodeCommand, NodeLabelArgs, NodeRemoveArgs, NodeRolesArgs},
+    args::{GuardArgs, NodeCommand, NodeLabelArgs, NodeRemoveArgs, NodeRolesArgs},
     render, terminal,
 };
-use lvs_api::{Client, LabelRequest, MemberPlanRequest, RemovalKind};
+use lvs_api::{Client, LabelRequest, MemberPlanRequest};
 use lvs_model::{NodeName, Role, config::cluster, describe_labels};
 
 pub(super) async fn run(client: &Client, command: &NodeCommand) -> Result<Exit, CommandFailure> {
@@ -42,7 +42,6 @@ pub(super) async fn run(client: &Client, command: &NodeCommand) -> Result<Exit, 
 }
 
 async fn set_roles(client: &Client, args: &NodeRolesArgs) -> Result<(), CommandFailure> {
-    let client = &traffic_guard::strict_client(client, args.strict);
     let name = &args.name;
     let roles = &args.roles;
     let before = member_status(client).await?;
@@ -51,10 +50,9 @@ async fn set_roles(client: &Client, args: &NodeRolesArgs) -> Result<(), CommandF
         roles: [(name.clone(), roles.clone())].into(),
         ..MemberPlanRequest::default()
     };
-    let traffic =
-        traffic_guard::check(client, change, args.yes || args.strict, "Change the roles anyway?")
-            .await?;
-    client.set_roles(name, roles).await?;
+    let traffic = traffic_guard::check(client, change, args.guard.strict).await?;
+    let change = |client: Client| async move { client.set_roles(name, roles).await };
+    traffic_guard::send(client, args.guard, change).await??;
     if args.json {
         let result = serde_json::json!({ "name": name, "roles": roles, "traffic": traffic });
         return print_change(&result, changed);
@@ -70,17 +68,16 @@ async fn set_roles(client: &Client, args: &NodeRolesArgs) -> Result<(), CommandF
 }
 
 async fn label(client: &Client, args: &NodeLabelArgs) -> Result<(), CommandFailure> {
-    let client = &traffic_guard::strict_client(client, args.strict);
     let (nodes, set) =
         args.nodes_and_labels().map_err(|reason| CommandFailure::new(Exit::Invalid, reason))?;
     let remove = args.remove.iter().cloned().collect();
     let request = LabelRequest { nodes, set, remove };
     let change =
         MemberPlanRequest { labels: Some(request.clone()), ..MemberPlanRequest::default() };
-    let traffic =
-        traffic_guard::check(client, change, args.yes || args.strict, "Change the labels anyway?")
-            .await?;
-    let response = client.label_nodes(&request).await?;
+    let traffic = traffic_guard::check(client, change, args.guard.strict).await?;
+    let request = &request;
+    let change = |client: Client| async move { client.label_nodes(request).await };
+    let response = traffic_guard::send(client, args.guard, change).await??;
     if args.json {
         let labels = &response.labels;
         let revision = response.revision;
@@ -101,7 +98,8 @@ async fn label(client: &Client, args: &NodeLabelArgs) -> Result<(), CommandFailu
 }
 
 async fn remove(client: &Client, args: &NodeRemoveArgs) -> Result<(), CommandFailure> {
-    let client = &traffic_guard::strict_client(client, args.strict);
+    // This command always asks.
+    let client = &traffic_guard::guarded(client, GuardArgs { strict: args.strict, yes: true });
     let status = member_status(client).await?;
     let security = status.cluster.clone().map_or_default(|cluster| cluster.security);
     let external_ca = security.authority.is_none();
@@ -141,11 +139,8 @@ async fn remove(client: &Client, args: &NodeRemoveArgs) -> Result<(), CommandFai
     );
     let remove = args.names.iter().cloned().collect();
     let change = MemberPlanRequest { remove, ..MemberPlanRequest::default() };
-    let traffic = traffic_guard::preview(client, change).await;
     // The agent judges one node at a time, and would refuse only the last.
-    if let Some(effect) = traffic.as_ref().filter(|_| args.strict) {
-        traffic_guard::refuse(effect, |kind| kind != RemovalKind::Server)?;
-    }
+    let traffic = traffic_guard::check(client, change, args.strict).await?;
     // The removal may revoke the identity that this command runs with.
     let reminder = client.export().await.ok().and_then(|file| secrets_reminder(&file));
     if let Some(effect) = traffic.as_ref().filter(|_| traffic_guard::may_ask(args.yes)) {
@@ -183,8 +178,8 @@ async fn remove(client: &Client, args: &NodeRemoveArgs) -> Result<(), CommandFai
         }
     }
     traffic_guard::warn(traffic.as_ref().filter(|_| !args.json));
-    if !args.json {
-        terminal::warn(&render::warning_lines(reminder.as_slice()));
+    if let Some(reminder) = reminder.filter(|_| !args.json) {
+        terminal::note(&format!("note: {reminder}"));
     }
     Ok(())
 }

@@ -1,12 +1,13 @@
 //! `lvs-agent plan`: shows what a cluster file would change.
 
-use super::{ClusterFiles, palette, print_json, traffic_guard};
+use super::{ClusterFiles, palette, print_json};
 use crate::{
     CommandFailure, Exit,
     args::{PlanArgs, whole_seconds},
     render, terminal,
 };
-use lvs_api::{Client, FurtherFile, PlanRequest, RemovalKind};
+use lvs_api::{Client, FurtherFile, PlanRequest};
+use lvs_model::state::Warning;
 
 pub(super) async fn run(client: &Client, args: &PlanArgs) -> Result<Exit, CommandFailure> {
     let ClusterFiles { file_name, text, more_files } = ClusterFiles::read(&args.files)?;
@@ -27,16 +28,17 @@ pub(super) async fn run(client: &Client, args: &PlanArgs) -> Result<Exit, Comman
         terminal::warn(&render::warnings(&plan.warnings, files));
         terminal::warn(&render::notes(&plan.notes, &plan.changes));
     }
-    if args.strict && !plan.warnings.is_empty() {
-        let count = plan.warnings.len();
-        let line = format!(
-            "refused because of --strict: {count} warning{}",
-            if count == 1 { "" } else { "s" }
-        );
-        return Err(CommandFailure::new(Exit::Refused, line));
+    let is_broken = |warning: &&Warning| matches!(warning, Warning::SourceNatOnBridge { .. });
+    if let Some(broken) = plan.warnings.iter().find(is_broken) {
+        return Err(CommandFailure::new(Exit::Refused, format!("refused: {broken}")));
     }
-    if args.strict && !args.prune {
-        traffic_guard::refuse(&plan.traffic, |kind| kind == RemovalKind::AllServers)?;
+    let of_traffic = plan.traffic.warnings();
+    let count = plan.warnings.len() + of_traffic.len();
+    if args.strict && count > 0 {
+        let plural = if count == 1 { "" } else { "s" };
+        let mut lines = vec![format!("refused because of --strict: {count} warning{plural}")];
+        lines.extend(of_traffic.iter().map(|line| format!("warning: {line}")));
+        return Err(CommandFailure { exit: Exit::Refused, lines });
     }
     Ok(if args.exit_code && !plan.changes.is_empty() { Exit::Changes } else { Exit::Ok })
 }

@@ -236,7 +236,7 @@ async fn switchover_and_maintenance_exit_codes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn warnings_fail_only_with_strict() {
+async fn anothers_address_needs_yes_and_fails_strict() {
     let _clock = test_clock::step_by(STEP);
     let dir = SocketDir::new("warnings");
     let fake = Arc::new(Fake::default());
@@ -261,13 +261,14 @@ async fn warnings_fail_only_with_strict() {
         ("plan --exit-code", Exit::Changes),
         ("plan --strict", Exit::Refused),
         ("plan --strict --exit-code --json", Exit::Refused),
-        ("apply --strict", Exit::Refused),
+        ("apply", Exit::Refused),
+        ("apply --strict --yes", Exit::Refused),
         ("apply --strict --json", Exit::Refused),
     ] {
         assert_eq!(exit(&dir, &format!("{line} {file}")).await, expected_exit, "{line}");
     }
     assert_eq!(fake.rules.lock().unwrap().0, 0, "nothing was applied");
-    assert_eq!(exit(&dir, &format!("apply {file}")).await, Exit::Ok);
+    assert_eq!(exit(&dir, &format!("apply --yes {file}")).await, Exit::Ok);
     assert_eq!(fake.rules.lock().unwrap().0, 1);
 }
 

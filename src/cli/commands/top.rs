@@ -1,13 +1,16 @@
 //! `lvs-agent top`: polls the agent, reads the keys and redraws the screen.
 
-use super::{events::LOOKBACK, palette, print_json, status::status_about};
+use super::{events::LOOKBACK, palette, print_json, status::status_about, traffic_guard};
 use crate::{
     CommandFailure, Exit,
-    args::TopArgs,
+    args::{GuardArgs, TopArgs},
     render, terminal,
     top::{KeyEffect, Notice, Top, TopAction},
 };
-use lvs_api::{Client, MaintenanceRequest, ServerOfService, Status, SwitchoverRequest};
+use lvs_api::{
+    Client, ClientError, MaintenanceRequest, ServerOfService, Status, SwitchoverRequest,
+    UNCONFIRMED,
+};
 use lvs_base::clock::{BootClock, Clock, unix_ms};
 use lvs_events::SeenEvents;
 use lvs_model::{Event, MaintenanceChange};
@@ -309,7 +312,14 @@ async fn perform(client: &Client, action: TopAction) -> Result<String, CommandFa
         reason: None,
         stale: false,
     };
-    let response = client.maintain(&request).await?;
+    let response =
+        match traffic_guard::guarded(client, GuardArgs::default()).maintain(&request).await {
+            Err(ClientError::Refused { code: UNCONFIRMED, body }) => {
+                let line = format!("refused: {}; use the command with --yes to go on", body.error);
+                return Err(CommandFailure::new(Exit::Refused, line));
+            }
+            result => result?,
+        };
     let result = if change == MaintenanceChange::Enable && !response.drained_by_node.is_empty() {
         format!("{name} stays drained while its node is in maintenance")
     } else {

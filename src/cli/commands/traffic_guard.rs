@@ -1,12 +1,11 @@
 //! The question and the warnings of every command that takes servers or VIPs from clients.
 //!
-//! Only a person at a terminal is asked. A script gets the warnings and the same exit code, unless
-//! it passes `--strict`, which the agent enforces.
+//! The agent refuses a change that needs consent. A person at a terminal is then asked, and a script
+//! fails, unless it has passed `--yes`.
 
 use crate::{CommandFailure, Exit, args::GuardArgs, render, terminal};
 use lvs_api::{
-    Client, ClientError, MemberPlanRequest, RemovalKind, TrafficEffect, TrafficGuard, UNCONFIRMED,
-    describe,
+    AdminError, Client, ClientError, MemberPlanRequest, TrafficEffect, TrafficGuard, UNCONFIRMED,
 };
 use std::io::{IsTerminal, stderr};
 
@@ -15,90 +14,66 @@ pub(super) fn may_ask(yes: bool) -> bool {
     !yes && terminal::can_prompt() && stderr().is_terminal()
 }
 
-/// Asks `question` if a service or VIP with traffic would stop.
+/// Gets a person's consent to `harm`.
 ///
 /// # Errors
-/// The answer is no.
-fn ask(effect: &TrafficEffect, question: &str) -> Result<(), CommandFailure> {
-    if !effect.needs_consent() {
-        return Ok(());
+/// The answer is no, or there is no terminal.
+pub(super) fn get_consent(harm: String) -> Result<(), CommandFailure> {
+    if !may_ask(false) {
+        let lines = vec![format!("refused: {harm}"), "to go on anyway, pass --yes".to_owned()];
+        return Err(CommandFailure { exit: Exit::Refused, lines });
     }
-    terminal::warn(&render::traffic_effect(effect));
-    confirm(question)
-}
-
-pub(super) fn confirm(question: &str) -> Result<(), CommandFailure> {
-    if !terminal::confirm(question, "pass --yes")? {
+    terminal::warn(&render::warning_lines(&[harm]));
+    if !terminal::confirm("Go on anyway?", "pass --yes")? {
         return Err(CommandFailure::new(Exit::Failed, "nothing was changed"));
     }
     Ok(())
 }
 
-/// A client whose changes the agent refuses, if `strict`, where they would stop a service.
-pub(super) fn strict_client(client: &Client, strict: bool) -> Client {
-    client.with_guard(TrafficGuard { strict, ask: false })
+/// A client whose changes the agent judges first.
+pub(super) fn guarded(client: &Client, GuardArgs { strict, yes }: GuardArgs) -> Client {
+    client.with_guard(TrafficGuard { strict, ask: !yes, ..TrafficGuard::default() })
 }
 
 /// Makes a change that the agent judges first, and returns the agent's response.
 ///
 /// # Errors
-/// The answer to the question is no, or `--strict` cannot be honoured.
+/// The change needs consent, and has not got it.
 pub(super) async fn send<T, F: Future<Output = Result<T, ClientError>>>(
     client: &Client,
-    GuardArgs { strict, yes }: GuardArgs,
+    guard: GuardArgs,
     change: impl Fn(Client) -> F,
 ) -> Result<Result<T, ClientError>, CommandFailure> {
-    if !strict && may_ask(yes) {
-        match change(client.with_guard(TrafficGuard { strict, ask: true })).await {
-            Err(ClientError::Refused { code: UNCONFIRMED, body }) => {
-                terminal::warn(&render::warning_lines(&[body.error]));
-                confirm("Go on anyway?")?;
-            }
-            result => return Ok(result),
-        }
+    match change(guarded(client, guard)).await {
+        Err(ClientError::Refused { code: UNCONFIRMED, body }) => get_consent(body.error)?,
+        result => return Ok(result),
     }
-    Ok(change(strict_client(client, strict)).await)
+    Ok(change(guarded(client, GuardArgs { yes: true, ..guard })).await)
 }
 
-/// The effect of a change of members. `None` if the agent cannot tell: an older one lacks the
-/// route, and any other error is for the change itself to report.
+/// The effect of a change of members. `None` if the agent cannot tell: that error is for the change
+/// itself to report.
 pub(super) async fn preview(client: &Client, change: MemberPlanRequest) -> Option<TrafficEffect> {
     client.plan_members(&change).await.ok()
 }
 
-/// Previews a change of members, and lets a person decline it.
-///
-/// # Errors
-/// The answer is no.
+/// Like [`preview`], but fails if `strict` and the command would print a warning.
 pub(super) async fn check(
     client: &Client,
     change: MemberPlanRequest,
-    yes: bool,
-    question: &str,
+    strict: bool,
 ) -> Result<Option<TrafficEffect>, CommandFailure> {
     let effect = preview(client, change).await;
-    if let Some(effect) = effect.as_ref().filter(|_| may_ask(yes)) {
-        ask(effect, question)?;
+    let warnings = effect.as_ref().filter(|_| strict).map_or_default(TrafficEffect::warnings);
+    if warnings.is_empty() {
+        return Ok(effect);
     }
-    Ok(effect)
-}
-
-/// Refuses a previewed change if it has a removal that `is_refused` selects.
-pub(super) fn refuse(
-    effect: &TrafficEffect,
-    is_refused: fn(RemovalKind) -> bool,
-) -> Result<(), CommandFailure> {
-    let refused = effect.removed.iter().filter(|removal| is_refused(removal.kind));
-    let mut lines: Vec<String> =
-        refused.map(|removal| format!("warning: {}", describe::removal(removal))).collect();
-    if lines.is_empty() {
-        return Ok(());
-    }
-    lines.insert(0, "refused because of --strict: nothing was changed".to_owned());
+    let mut lines = vec![AdminError::Warned(Vec::new()).to_string()];
+    lines.extend(warnings.iter().map(|line| format!("warning: {line}")));
     Err(CommandFailure { exit: Exit::Refused, lines })
 }
 
-/// Warns of what a change of members has taken from clients.
+/// Warns of what a change has taken from clients.
 pub(super) fn warn(effect: Option<&TrafficEffect>) {
-    terminal::warn(&effect.map_or_default(render::member_warnings));
+    terminal::warn(&effect.map_or_default(render::traffic_warnings));
 }

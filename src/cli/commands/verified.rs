@@ -43,22 +43,22 @@ impl Verified {
     }
 }
 
-/// Probes the services before the change, and warns about those that cannot be verified fully.
+/// Probes the services before the change, and names those that cannot be verified fully.
 pub(super) async fn baseline(client: &Client) -> Result<ServiceProbes, CommandFailure> {
     progress::step("probing the services before the change");
     let before = client.probes().await?;
-    let warn = |results: &[ProbeResult], consequence: &str| {
+    let note = |results: &[ProbeResult], consequence: &str| {
         let found = before.services.iter().filter(|(_, probe)| results.contains(&probe.result));
         let found: Vec<_> = found.map(|(name, probe)| format!("{name} ({})", probe.why)).collect();
         if !found.is_empty() {
-            terminal::warn(&format!("warning: {consequence}: {}\n", join_abbreviated(&found)));
+            terminal::warn(&format!("note: {consequence}: {}\n", join_abbreviated(&found)));
         }
     };
-    warn(
+    note(
         &[ProbeResult::Unprobed],
         "--verify can test only the servers of these services, not their VIPs",
     );
-    warn(
+    note(
         &[ProbeResult::Pending, ProbeResult::Failed],
         "--verify ignores services that do not work before the change",
     );
@@ -107,7 +107,7 @@ pub(super) async fn verify(
         match judge.round(&after, elapsed) {
             ChangeVerdict::Undecided => sleep(ROUND_INTERVAL).await,
             ChangeVerdict::Works => {
-                warn_of_gaps(&judge, &after);
+                note_gaps(&judge, &after);
                 if confirms {
                     let request = ConfirmRequest { revision: Some(revision) };
                     client.confirm(request).await.map_err(|error| undecided(error.into()))?;
@@ -131,18 +131,18 @@ pub(super) async fn verify(
 }
 
 /// Names what a successful verification has not shown.
-fn warn_of_gaps(judge: &Judge, after: &ServiceProbes) {
+fn note_gaps(judge: &Judge, after: &ServiceProbes) {
     let servers = judge.unverified(after);
     if !servers.is_empty() {
         terminal::warn(&format!(
-            "warning: these servers are not verified, because they cannot be tested or did not \
+            "note: these servers are not verified, because they cannot be tested or did not \
              work before: {}\n",
             join_abbreviated(&servers)
         ));
     }
     if Duration::from_millis(after.settle_ms) > MAX_SETTLING {
         terminal::warn(
-            "warning: servers may still fail their shorter check timeout, because the check runs \
+            "note: servers may still fail their shorter check timeout, because the check runs \
              too rarely to be verified: watch `lvs-agent status`\n",
         );
     }

@@ -18,21 +18,13 @@ pub(crate) fn traffic_effect(effect: &TrafficEffect) -> String {
         Some(count) => format!("{} would end", connections(count)),
         None => "a director did not report its connections".to_owned(),
     };
-    let removals = listed(effect.removed.iter().collect(), "  ");
+    let removals = listed(effect.removed.iter().collect());
     format!("effect on traffic: {total}\n{removals}{}", at_rollback(effect))
 }
 
-/// Renders a warning for each service or VIP that had traffic, and each server whose connections
-/// have ended.
+/// Renders a warning for each service or VIP that stops, and each server whose connections end.
 pub(crate) fn traffic_warnings(effect: &TrafficEffect) -> String {
-    listed(effect.removed.iter().filter(|removal| hurts(removal)).collect(), "warning: ")
-}
-
-/// Like [`traffic_warnings`], with idle services and VIPs too. A file has its own warnings for
-/// those.
-pub(crate) fn member_warnings(effect: &TrafficEffect) -> String {
-    let is_shown = |removal: &&Removal| removal.kind != RemovalKind::Server || hurts(removal);
-    listed(effect.removed.iter().filter(is_shown).collect(), "warning: ") + &at_rollback(effect)
+    effect.warnings().iter().map(|line| format!("warning: {}\n", clean(line))).collect()
 }
 
 fn at_rollback(effect: &TrafficEffect) -> String {
@@ -40,24 +32,13 @@ fn at_rollback(effect: &TrafficEffect) -> String {
     line.map_or_default(|line| format!("warning: {line}\n"))
 }
 
-fn hurts(removal: &Removal) -> bool {
-    match removal.kind {
-        // The second that `leave` allows is too short for a long connection.
-        RemovalKind::Server => {
-            removal.drain_s.is_none_or(|seconds| seconds <= 1)
-                && removal.open_connections != Some(0)
-        }
-        RemovalKind::Vip | RemovalKind::Service | RemovalKind::AllServers => removal.is_outage(),
-    }
-}
-
 /// Lists servers last, since there may be thousands.
-fn listed(mut removals: Vec<&Removal>, prefix: &str) -> String {
+fn listed(mut removals: Vec<&Removal>) -> String {
     removals.sort_by_key(|removal| removal.kind == RemovalKind::Server);
     let more = removals.len().saturating_sub(SHOWN);
     let more = (more > 0).then(|| format!("... and {more} more: use `--json` to see all"));
     let lines = removals.into_iter().take(SHOWN).map(line).chain(more);
-    lines.map(|line| format!("{prefix}{line}\n")).collect()
+    lines.map(|line| format!("  {line}\n")).collect()
 }
 
 fn line(removal: &Removal) -> String {
@@ -72,6 +53,7 @@ mod tests {
     fn lost_vip_is_named_by_its_address() {
         let removal = Removal {
             changes_method: false,
+            is_accepted: false,
             kind: RemovalKind::Vip,
             name: "web".to_owned(),
             open_connections: Some(0),
@@ -89,6 +71,7 @@ mod tests {
     fn plan_lists_everything_and_warnings_only_the_harm() {
         let removal = |kind, name: &str, open: u64, drain_s| Removal {
             changes_method: false,
+            is_accepted: false,
             kind,
             name: name.to_owned(),
             open_connections: Some(open),
@@ -113,7 +96,7 @@ mod tests {
             ]
         );
         assert_eq!(
-            traffic_warnings(&effect),
+            traffic_warnings(&effect.accepting(&lvs_model::state::fixture::web(), false)),
             "warning: service http stops answering at its address and port: 12 open connections\n"
         );
     }

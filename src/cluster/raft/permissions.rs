@@ -32,6 +32,7 @@ pub fn may_propose(peer: &NodeRecord, director: bool, change: &Command) -> bool 
         | Command::MaintenanceOfSeveral { .. }
         | Command::RaiseLevel(_)
         | Command::SetTiming(_)
+        | Command::DrainsCut(_)
         | Command::Security(_) => director,
         Command::Init { .. }
         | Command::Verdicts(_)

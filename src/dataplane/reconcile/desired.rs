@@ -20,8 +20,8 @@ use crate::kernel::{
 };
 use lvs_base::clock::BootInstant;
 use lvs_model::{
-    ForwardMethod, GroupMode, Holding, Listener, RealServer, Role, Scheduler, SchedulerFlags,
-    Service, VipGroup, VipName, Weight, shared::Shared, state::ClusterState,
+    ForwardMethod, GroupMode, Holding, Listener, RealServer, Role, Scheduler, Service, VipGroup,
+    VipName, Weight, shared::Shared, state::ClusterState,
 };
 use std::{
     cell::Cell,
@@ -38,13 +38,16 @@ mod local_clients;
 mod one_way;
 mod own_server;
 mod real_server;
+mod removed_servers;
 mod response_ports;
 mod return_path;
 mod reverse_path;
 mod source_nat;
 
+pub(super) use cache::DrainOf;
 pub use cache::ServiceCache;
 pub use real_server::Requirements;
+pub(super) use removed_servers::draining;
 pub(super) use source_nat::switched_dests;
 
 /// The inputs for computing the desired state.
@@ -280,6 +283,7 @@ struct ServicePlan {
     services: Vec<(ServiceKey, Shared<IpvsService>)>,
     settings: Vec<Setting>,
     decisions: Shared<Vec<Decision>>,
+    removed: removed_servers::RemovedServers,
     /// True if the result depends on the kernel's services or on time, and so cannot be cached.
     is_volatile: bool,
     /// When the first drain of a failed server changes, and with it this plan.
@@ -301,6 +305,8 @@ fn plan_service(
         .collect();
     let Judgement { decisions, sorry_for } =
         decide::decide(input, service, &keys, before.map_or(&[], |plan| &plan.decisions));
+    let removed =
+        removed_servers::RemovedServers::plan(input, service, before.map(|plan| &plan.removed));
     let with_servers = |key: ServiceKey| {
         let family = key.family();
         let decided = service.servers.values().zip(&decisions).filter_map(|(server, decision)| {
@@ -309,7 +315,8 @@ fn plan_service(
         let is_sorry = sorry_for.iter().any(|clients| clients.include(family));
         let sorry = service.when_down.sorry_server.as_ref().filter(|_| is_sorry);
         // Of two entries for one destination, the later one counts.
-        let dests = draining_dests(&input.state, service)
+        let dests = removed
+            .dests(&input.state, service)
             .chain(decided)
             .chain(sorry.map(|server| (server, Dest::plain(server.weight, server.forward))))
             .filter(|(server, _)| ClientGroup::Of(family).can_use(server))
@@ -317,7 +324,7 @@ fn plan_service(
                 let conntrack = source_nat::needs_conntrack_flag(server);
                 (dest_key(server, &key), Dest { conntrack, ..dest })
             });
-        let options = options(service, &decisions, family);
+        let options = options(service, family);
         (key, IpvsService { options, dests: dests.collect() }.into())
     };
     let translated = input
@@ -333,7 +340,9 @@ fn plan_service(
         if families.is_empty() { Vec::new() } else { nat_forwarding(&families, &interfaces) };
     let expires =
         decisions.iter().filter_map(|decision| Some(decision.drain.as_ref()?.deadline())).min();
-    settings.extend(decisions.iter().any(Decision::moves_sticky_clients).then(expire_templates));
+    let moves_sticky_clients =
+        removed.moves_sticky_clients || decisions.iter().any(Decision::moves_sticky_clients);
+    settings.extend(moves_sticky_clients.then(expire_templates));
     let mut services: Vec<(ServiceKey, Shared<IpvsService>)> =
         keys.into_iter().map(with_servers).collect();
     let is_new = match before {
@@ -353,6 +362,7 @@ fn plan_service(
         settings,
         expires,
         decisions: decisions.into(),
+        removed,
         is_volatile: input.read_kernel.get() || service.when_down.slow_start.is_some(),
     }
 }
@@ -366,17 +376,6 @@ fn may_hold(input: &DesiredInput<'_>, vip: &VipName) -> bool {
             .iter()
             .any(|(name, holding)| holding.is_held() && !input.state.rules.vips.contains_key(name)),
     }
-}
-
-/// The removed servers that keep their connections and get no new ones.
-pub(super) fn draining_dests<'a>(
-    state: &'a ClusterState,
-    service: &'a Service,
-) -> impl Iterator<Item = (&'a RealServer, Dest)> {
-    state
-        .draining
-        .in_service(service)
-        .map(|server| (server, Dest::plain(Weight(0), server.forward)))
 }
 
 /// The IPVS destination for a server, or `None` if it must be absent.
@@ -414,17 +413,14 @@ fn is_waiting(server: &RealServer, decision: &Decision, family: Family) -> bool 
         || decision.closed_to == Some(ClientGroup::Of(family))
 }
 
-/// While a server drains or waits, `sh` and `mh` need their fallback: they would reject its clients.
-pub(super) fn options(service: &Service, decisions: &[Decision], family: Family) -> ServiceOptions {
-    let mut flags = service.scheduler_flags;
-    if service.scheduler.rejects_clients_at_weight_zero(flags)
-        && service.scheduler != Scheduler::Dh
-        && service.servers.values().zip(decisions).any(|(server, decision)| {
-            decision.drain.is_some() || is_waiting(server, decision, family)
-        })
-    {
-        flags = flags | SchedulerFlags::HASH_FALLBACK;
-    }
+pub(super) fn options(service: &Service, family: Family) -> ServiceOptions {
+    let flags = service.scheduler.flags_in_kernel(service.scheduler_flags);
+    configured_options(service, family).with_flags(flags, service.one_packet)
+}
+
+/// The options as the cluster file states them, without the fallback of `sh` and `mh`.
+pub(super) fn configured_options(service: &Service, family: Family) -> ServiceOptions {
+    let flags = service.scheduler_flags;
     let options =
         ServiceOptions::plain(&service.scheduler, family).with_flags(flags, service.one_packet);
     match &service.persistence {

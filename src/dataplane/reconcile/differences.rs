@@ -2,13 +2,16 @@
 
 use super::{
     decision::{Decision, Decisions, OutReason, Presence},
-    desired::{dest_key, draining_dests, options, service_keys, wanted_dest},
+    desired::{dest_key, draining, options, service_keys, wanted_dest},
 };
 use crate::kernel::{
     Dest, DestKey, Family, ServiceKey, ServiceOptions,
     ipvs::listing::{ListedService, Listing},
 };
-use lvs_model::{Scheduler, Service, state::ClusterState};
+use lvs_model::{
+    Scheduler, Service, Weight,
+    state::{ClusterState, DrainingServer},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::Ipv4Addr,
@@ -76,11 +79,17 @@ fn service_differences(
     let sorry = service.when_down.sorry_server.iter().map(|server| (dest_key(server, key), server));
     let sorry = sorry.filter(|(dest, _)| actual.contains_key(dest));
     let sorry = sorry.map(|(dest, server)| (dest, Dest::plain(server.weight, server.forward)));
-    let draining = draining_dests(state, service).filter(|(server, _)| server.can_serve(&vip));
-    let draining = draining.map(|(server, dest)| (dest_key(server, key), dest));
+    // So is a removed server that only finishes its connections.
+    let draining =
+        draining(state, service).filter_map(|DrainingServer { server, moves_clients, .. }| {
+            let dest = dest_key(server, key);
+            let is_wanted =
+                server.can_serve(&vip) && (!moves_clients || actual.contains_key(&dest));
+            is_wanted.then(|| (dest, Dest::plain(Weight(0), server.forward)))
+        });
     let wanted: BTreeMap<DestKey, Dest> = draining.chain(sorry).chain(present).collect();
     let mut found = Vec::new();
-    let to = options(service, decisions, family);
+    let to = options(service, family);
     if listed.options != to {
         let properties = |options| service_properties(options, &service.scheduler, family);
         found.extend(

@@ -1,7 +1,7 @@
 //! Computes the IPVS table that a configuration gives while all its servers are up.
 
 use super::{
-    desired::{dest_key, options, service_keys},
+    desired::{configured_options, dest_key, service_keys},
     slow_start::weight_in_kernel,
 };
 use crate::kernel::{Counters, Dest, ListedDest, ListedService, Listing, ServiceKey, sort_key};
@@ -40,7 +40,7 @@ fn listed(service: &Service, key: ServiceKey) -> ListedService {
     dests.sort_by_key(|dest| dest.key);
     ListedService {
         key,
-        options: options(service, &[], key.family()),
+        options: configured_options(service, key.family()),
         counters: Counters::default(),
         dests,
     }

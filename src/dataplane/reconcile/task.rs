@@ -449,8 +449,8 @@ impl<P: DataPlane> Reconciler<P> {
             .extend(self.release_claims(&wanted, &after).err().map(|error| with_sources(&error)));
         let plane = &mut self.plane;
         let state = &inputs.state;
-        for target in self.harmful_drains.find(plane, state, (&wanted, &after)).await {
-            self.cache.end_drain(&target, now);
+        for drain in self.harmful_drains.find(plane, state, (&wanted, &after)).await {
+            self.cache.end_drain(&drain, now);
         }
         if let Err(error) = self.owned.record_for_boot(BootRecord::from(&wanted)) {
             problems.push(with_sources(&error));

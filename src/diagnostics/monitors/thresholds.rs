@@ -44,8 +44,7 @@ impl Monitor for ThresholdMonitor {
         let Some(table) = &readings.servers else { return Vec::new() };
         let mut refusing = Vec::new();
         for service in limited(facts) {
-            let is_hashed =
-                service.scheduler.rejects_clients_at_weight_zero(service.scheduler_flags);
+            let is_hashed = service.scheduler.rejects_clients_at_weight_zero();
             let mut refuses = false;
             for listed in listed_services(&facts.state, service, table) {
                 refuses |= self.0.record(listed, is_hashed, &before);

@@ -116,7 +116,7 @@ fn inhibit_is_kept_where_it_can_work() {
     let persistent = service("persistence_timeout 50\ninhibit_on_failure", "TCP_CHECK {\n}");
     assert_has(&persistent, "inhibit = true");
     assert_has(&persistent, "[ipvs.sysctl]\nexpire_quiescent_template = 1");
-    let hashed = service("lb_algo sh\ninhibit_on_failure", "TCP_CHECK {\n}");
+    let hashed = service("lb_algo dh\ninhibit_on_failure", "TCP_CHECK {\n}");
     assert_outcome(&hashed, "inhibit_on_failure", Unsupported, "does not keep failed servers");
     assert_eq!(servers(&hashed).len(), 1);
 }

@@ -168,8 +168,8 @@ catalogue! {
         effect: ServiceDown,
         causes: [],
         severities: [Critical],
-        explanation: "every server in rotation has reached its `upper_threshold`; with `sh`, `mh` \
-            or `dh` and no fallback, one is enough",
+        explanation: "every server in rotation has reached its `upper_threshold`; with `dh`, \
+            one is enough",
     }
     ServiceRoleConflict = "service_role_conflict" {
         topic: Services,

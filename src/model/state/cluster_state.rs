@@ -6,7 +6,7 @@ mod relabel;
 
 use super::{
     command::{Command, CommandRefusal, Joining},
-    draining::Draining,
+    draining::{Draining, DrainingServer, FINISHES_FROM},
     edit::RulesEdit,
     file_records::FileRecord,
     label_changes::{LABEL_HISTORY_LEVEL, LabelChanges},
@@ -293,6 +293,12 @@ impl ClusterState {
             Command::Confirm { revision } => self.confirm(*revision).map(|()| None)?,
             Command::DrainsEnded { until_unix_s } => {
                 self.draining.end_until(*until_unix_s);
+                None
+            }
+            Command::DrainsCut(cut) => {
+                self.draining.retain(&self.rules, |service, draining| {
+                    !cut.contains(&(service.name.clone(), service.endpoint(&draining.server)))
+                });
                 None
             }
             Command::Verdicts(changes) => {
@@ -716,13 +722,17 @@ impl ClusterState {
         drain: Option<Duration>,
         unix_s: u64,
     ) -> Draining {
-        let is_in_ipvs = |service: &Service, server: &RealServer| {
+        let is_in_ipvs = |service: &Service, draining: &DrainingServer| {
+            let server = &draining.server;
             let target = Target::for_server(service, server);
             let halt = self.maintenance.get(&target).and_then(|overrides| overrides.halt);
+            let flags = service.scheduler_flags;
+            let lacks_fallback = service.scheduler.rejects_clients_at_weight_zero()
+                || self.level < FINISHES_FROM && service.scheduler.flags_in_kernel(flags) != flags;
             // Nothing checks a removed server, so its weight of 0 must keep every new client away.
             let may_drain = service.when_down.drain_failed.is_some()
-                && service.persistence.is_none()
-                && !service.scheduler.rejects_clients_at_weight_zero(service.scheduler_flags);
+                && (service.persistence.is_none() || draining.moves_clients)
+                && !lacks_fallback;
             let has_connections = match self.verdicts.get(&target) {
                 Some((Verdict::Down, why)) => {
                     let is_alive = why.failure.is_some_and(|kind| kind != FailureKind::Silent);
@@ -1095,6 +1105,7 @@ impl ClusterState {
             | Command::Security(_)
             | Command::Confirm { .. }
             | Command::DrainsEnded { .. }
+            | Command::DrainsCut(_)
             | Command::SetTiming(_)
             | Command::FileRecorded { .. }
             | Command::Guarded(_)

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     Claim, LabelName, Labels, Level, MaintenanceChange, NodeName, PublicKey, Roles, ServerSelector,
-    TimingProfile, ZoneName, shared::Shared,
+    ServiceName, TimingProfile, ZoneName, shared::Shared,
 };
 use serde::{Deserialize, Serialize};
 use std::{
@@ -132,6 +132,8 @@ pub enum Command {
         name: NodeName,
         record: Box<FileRecord>,
     },
+    /// Ends the drains of the removed servers at these addresses of their services.
+    DrainsCut(BTreeSet<(ServiceName, SocketAddr)>),
 }
 
 /// The content of [`Command::Guarded`].
@@ -249,7 +251,9 @@ impl fmt::Display for Command {
             Command::Revise(revise) => write!(f, "edit revision {}", revise.base_revision),
             Command::Confirm { revision } => write!(f, "confirm revision {revision}"),
             Command::Guarded(_) => self.plain().fmt(f),
-            Command::DrainsEnded { .. } => f.write_str("end drains of removed servers"),
+            Command::DrainsEnded { .. } | Command::DrainsCut(_) => {
+                f.write_str("end drains of removed servers")
+            }
             Command::Verdicts(changes) => write!(f, "{} verdicts", changes.len()),
             Command::NodeJoined(joining) => write!(f, "node {} joined", joining.name),
             Command::NodeRoles { name, roles } => write!(f, "node {name} is {roles}"),

@@ -1,7 +1,10 @@
 //! Servers that have left the configuration, and keep their connections for a while.
 
 use super::rule_set::RuleSet;
-use crate::{Level, RealServer, Service, ServiceName, shared::Shared};
+use crate::{
+    DEFAULT_DRAIN_FAILED, Level, Listener, Protocol, RealServer, Service, ServiceName, is_default,
+    shared::Shared,
+};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,7 +14,10 @@ use std::{
 /// The longest time for which a removed server may drain.
 pub const MAX_DRAIN: Duration = Duration::from_hours(7 * 24);
 
-/// The default for a member that leaves its pool, which no administrator has drained first.
+/// From this level on, a removed server finishes its connections by default.
+pub const FINISHES_FROM: Level = Level(7);
+
+/// Before that level, the default for a member that leaves its pool.
 const SELECTED_DRAIN: Duration = Duration::from_secs(10);
 
 /// From this level on, drains follow a service that is renamed.
@@ -24,6 +30,15 @@ pub struct DrainingServer {
     pub server: RealServer,
     /// The leader ends the drain at this time, in Unix seconds.
     pub until_unix_s: u64,
+    /// It only finishes its connections, as a failed server does: sticky clients and UDP flows move.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub moves_clients: bool,
+}
+
+/// True if a server of weight 0 can keep its connections, and yet get no new client or datagram.
+pub(super) fn can_finish(service: &Service) -> bool {
+    !matches!(service.listener, Listener::Ports(Protocol::Udp, _))
+        && !service.scheduler.rejects_clients_at_weight_zero()
 }
 
 /// The draining servers of each service.
@@ -56,17 +71,28 @@ impl Draining {
         });
     }
 
-    /// Ends the drains of the servers that `ends` selects.
-    pub(super) fn end_where(
+    /// Ends the drains that `goes_on` rejects. It may change the others.
+    pub(super) fn retain(
         &mut self,
         rules: &RuleSet,
-        ends: impl Fn(&Service, &RealServer) -> bool,
+        goes_on: impl Fn(&Service, &mut DrainingServer) -> bool,
     ) {
         self.0.retain(|name, servers| {
             let service = rules.services.get(name);
-            servers.retain(|draining| service.is_some_and(|of| !ends(of, &draining.server)));
+            servers.retain_mut(|draining| service.is_some_and(|of| goes_on(of, draining)));
             !servers.is_empty()
         });
+    }
+
+    /// Every draining server, with its service in `rules`.
+    pub fn all<'a>(
+        &'a self,
+        rules: &'a RuleSet,
+    ) -> impl Iterator<Item = (&'a Service, &'a DrainingServer)> {
+        self.0.iter().flat_map(|(name, servers)| {
+            let service = rules.services.get(name);
+            servers.iter().filter_map(move |draining| Some((&**service?, draining)))
+        })
     }
 
     /// The draining servers once `rules` have replaced `before`. `drain` overrides each service's
@@ -76,7 +102,7 @@ impl Draining {
         (before, rules): (&RuleSet, &RuleSet),
         drain: Option<Duration>,
         (unix_s, level): (u64, Level),
-        is_in_ipvs: impl Fn(&Service, &RealServer) -> bool,
+        is_in_ipvs: impl Fn(&Service, &DrainingServer) -> bool,
     ) -> Self {
         let mut all = BTreeMap::new();
         let is_gone = |old: &&Shared<Service>| {
@@ -90,19 +116,23 @@ impl Draining {
                 || gone.iter().copied().find(|old| is_same_in_ipvs((before, old), (rules, new)));
             let Some(old) = old.or_else(renamed) else { continue };
             let mut servers = self.0.get(&old.name).cloned().unwrap_or_default();
-            let time = drain.or(new.drain_removed);
+            let chosen = drain.or(new.drain_removed);
+            let moves_clients = chosen.is_none() && level >= FINISHES_FROM;
+            let time = chosen.or(moves_clients.then_some(DEFAULT_DRAIN_FAILED));
             if (time.is_some() || old.selection().is_some()) && old != new {
                 let draining = |server: &RealServer| {
                     let time = time.or(server.is_selected().then_some(SELECTED_DRAIN));
-                    let time = time.filter(|time| !time.is_zero() && is_in_ipvs(old, server))?;
+                    let time = time.filter(|time| !time.is_zero())?;
                     // `unix_s` is rounded down, and the drain must not be shorter than promised.
                     let until_unix_s =
                         unix_s + time.min(MAX_DRAIN).as_millis().div_ceil(1000) as u64 + 1;
-                    Some(DrainingServer { server: server.clone(), until_unix_s })
+                    Some(DrainingServer { server: server.clone(), until_unix_s, moves_clients })
+                        .filter(|draining| is_in_ipvs(old, draining))
                 };
                 let removed = missing_from(new, old.servers.values(), |server| server);
                 servers.extend(removed.filter_map(draining));
             }
+            servers.retain(|draining| !draining.moves_clients || can_finish(new));
             if !servers.is_empty() {
                 let servers: Vec<_> =
                     missing_from(new, servers.into_iter(), |draining| &draining.server).collect();
@@ -147,6 +177,7 @@ mod tests {
             fixture::{cluster, host, name, server, server_of, service, verdict_change, web},
         },
     };
+    use crate::{Scheduler, state::ClusterState};
 
     const MINUTE: Option<Duration> = Some(Duration::from_secs(60));
 
@@ -170,6 +201,28 @@ mod tests {
         service(&mut rules).drain_removed = Some(Duration::from_secs(5));
         assert_eq!(after(&rules, None), [("192.0.2.22".to_owned(), 106)]);
         assert_eq!(after(&rules, Some(Duration::ZERO)), []);
+    }
+
+    #[test]
+    fn removed_server_finishes_its_connections_from_level_7() {
+        let after = |level, edit: fn(&mut Service)| {
+            let mut state = ClusterState { level: Level(level), ..cluster() };
+            let mut rules = without_r2();
+            edit(service(&mut state.rules));
+            edit(service(&mut rules));
+            let draining = state.draining_after(&rules, None, 0);
+            draining.all(&rules).map(|(_, one)| (one.until_unix_s, one.moves_clients)).next()
+        };
+        assert_eq!(after(6, |_| ()), None);
+        assert_eq!(after(7, |_| ()), Some((301, true)));
+        assert_eq!(after(7, |service| service.scheduler = Scheduler::Mh), Some((301, true)));
+        assert_eq!(after(7, |service| service.drain_removed = MINUTE), Some((61, false)));
+        assert_eq!(after(7, |service| service.drain_removed = Some(Duration::ZERO)), None);
+        assert_eq!(after(7, |service| service.scheduler = Scheduler::Dh), None);
+        let udp = |service: &mut Service| {
+            service.listener = Listener::Ports(Protocol::Udp, Ports::one(53));
+        };
+        assert_eq!(after(7, udp), None);
     }
 
     #[test]

@@ -69,6 +69,16 @@ impl RulesEdit {
         *self == Self::default()
     }
 
+    /// True if it adds, changes or removes this service.
+    pub fn changes_service(&self, name: &ServiceName) -> bool {
+        self.services.contains_key(name)
+    }
+
+    /// True if it would change or remove this VIP group.
+    pub fn changes_group(&self, group: &VipGroup) -> bool {
+        self.vips.as_ref().is_some_and(|vips| vips.get(&group.name) != Some(group))
+    }
+
     /// Applies the edit. Unchanged services stay shared with other copies of the rule set.
     pub fn apply_to(&self, rules: &mut RuleSet) {
         let Self { vips, ipvs, rebalance, services, remove_servers_after, definitions } = self;

@@ -101,6 +101,7 @@ impl<'a> EventBaseline<'a> {
             | Command::SetTiming(_)
             | Command::FileRecorded { .. }
             | Command::Guarded(_)
+            | Command::DrainsCut(_)
             | Command::DrainsEnded { .. } => Captured::Nothing,
         };
         let losses = Losses::capture(state, command);

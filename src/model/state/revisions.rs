@@ -6,8 +6,8 @@
 mod recovery;
 
 use super::{
-    change_summary::summarise_change, edit::RulesEdit, label_changes::LabelChanges,
-    rule_set::RuleSet,
+    change_summary::summarise_change, draining::FINISHES_FROM, edit::RulesEdit,
+    label_changes::LabelChanges, rule_set::RuleSet,
 };
 use crate::{
     LabelName, Labels, Level, NodeName, codec::CodecError, level::is_default, packed,
@@ -58,10 +58,15 @@ impl ChangeSource {
         Some(*to)
     }
 
-    /// The drain time unless the request has one. A rollback does not drain: with persistence, that
-    /// would keep clients on the servers that it rejects.
-    pub fn default_drain(&self) -> Option<Duration> {
-        self.rollback_to().map(|_| Duration::ZERO)
+    /// The drain time unless the request has one. A rollback at a deadline ends all connections of
+    /// the servers that it rejects.
+    pub fn default_drain(&self, level: Level) -> Option<Duration> {
+        match self {
+            Self::Unconfirmed { .. } => Some(Duration::ZERO),
+            // Below that level, a drain would keep sticky clients on those servers.
+            Self::Rollback { .. } if level < FINISHES_FROM => Some(Duration::ZERO),
+            _ => None,
+        }
     }
 }
 
@@ -144,7 +149,7 @@ impl Revise {
             base_revision,
             edit: RulesEdit::between(old, new),
             undo: Undo(ByteBuf::from(undo).into()),
-            drain: note.source.default_drain(),
+            drain: note.source.default_drain(level),
             note,
             confirm_within: None,
         })
@@ -173,6 +178,11 @@ impl Revision {
         let rules = Some(summarise_change(old, new)).filter(|rules| !rules.is_empty());
         let parts: Vec<String> = labels.into_iter().chain(rules).collect();
         if parts.is_empty() { self.summary.clone() } else { parts.join("; ") }
+    }
+
+    /// The edit that would undo this revision. `None` if it cannot be read.
+    pub fn undoing(&self) -> Option<RulesEdit> {
+        packed::unpack(&self.undo.0, usize::MAX).ok()
     }
 
     /// Turns the configuration of this revision into that of the previous one.

@@ -1,15 +1,15 @@
 //! Moves clients off the servers that a rollback rejects.
 //!
-//! IPVS keeps connections and persistent clients on a server with weight 0, so such a server must
-//! leave the table altogether.
+//! IPVS keeps connections, persistent clients and UDP flows on a server with weight 0. So such a
+//! server leaves the table altogether, unless it has only connections and may finish them.
 
 use super::{
     cluster_state::ClusterState,
-    draining::is_same_in_ipvs,
+    draining::{FINISHES_FROM, can_finish, is_same_in_ipvs},
     revisions::Revise,
     rule_set::{RuleSet, Target},
 };
-use crate::{Level, RealServer, Service};
+use crate::{Level, Listener, RealServer, Service};
 use std::{collections::BTreeSet, time::Duration};
 
 /// Below this level, a rollback ends only the connections of the servers that it removes.
@@ -21,7 +21,8 @@ impl ClusterState {
     /// state.
     pub(super) fn evict_rejected(&mut self, before: &Self, revise: &Revise) {
         let Some(to) = revise.note.source.rollback_to() else { return };
-        if self.level < EVICTION_LEVEL || revise.drain != Some(Duration::ZERO) {
+        let lets_finish = revise.drain.is_none() && self.level >= FINISHES_FROM;
+        if self.level < EVICTION_LEVEL || !(lets_finish || revise.drain == Some(Duration::ZERO)) {
             return;
         }
         let rules = self.rules.clone();
@@ -41,8 +42,19 @@ impl ClusterState {
         let was_used = |service: &Service, server: &RealServer| {
             used.contains(&(service.name.clone(), service.endpoint(server)))
         };
-        self.draining.end_where(&rules, was_used);
-        let rejected = idle.into_iter().filter(|(_, service, server)| was_used(service, server));
+        self.draining.retain(&rules, |service, draining| {
+            let is_rejected = was_used(service, &draining.server);
+            draining.moves_clients |= is_rejected;
+            !is_rejected || lets_finish && can_finish(service)
+        });
+        let has_only_connections = |service: &Service| {
+            can_finish(service)
+                && service.persistence.is_none()
+                && !matches!(service.listener, Listener::Mark(_))
+        };
+        let rejected = idle.into_iter().filter(|(_, service, server)| {
+            was_used(service, server) && !(lets_finish && has_only_connections(service))
+        });
         self.evicted.extend(rejected.map(|(target, ..)| target));
     }
 
@@ -134,6 +146,22 @@ mod tests {
         assert_eq!(draining(&after(&state, gentle)), ["r2", "r4", "r5"]);
         state.level = HISTORY_LEVEL;
         assert_eq!(draining(&after(&state, to_2)), ["r2", "r4"], "as older builds apply it");
+    }
+
+    #[test]
+    fn only_a_rollback_by_command_lets_connections_finish() {
+        let mut state = ClusterState { level: FINISHES_FROM, ..cluster() };
+        change(&mut state, |rules| service(rules).drain_removed = HOUR);
+        let mut rules = RuleSet::clone(&state.rules);
+        replace(&mut rules, 2, 3);
+        let mut unconfirmed = revise(&state, &rules);
+        unconfirmed.confirm_within = HOUR;
+        let state = after(&state, unconfirmed);
+        let by_command = after(&state, rollback(&state, ChangeSource::Rollback { to: 2 }));
+        assert_eq!(draining(&by_command), ["r3"]);
+        assert!(by_command.draining.all(&state.rules).all(|(_, one)| one.moves_clients));
+        let at_deadline = after(&state, rollback(&state, ChangeSource::Unconfirmed { to: 2 }));
+        assert_eq!(draining(&at_deadline), [""; 0]);
     }
 
     #[test]

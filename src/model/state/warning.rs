@@ -173,6 +173,15 @@ pub enum Warning {
         /// Names or addresses of no director.
         unknown: Vec<String>,
     },
+    /// Clients and a server with source NAT are behind one bridge, which calls the firewall.
+    SourceNatOnBridge {
+        service: ServiceName,
+        /// A director.
+        node: NodeName,
+        interface: String,
+        /// `iptables` or `ip6tables`.
+        tables: String,
+    },
 }
 
 /// A director that lacks a group's interface.
@@ -243,22 +252,6 @@ impl Warning {
             }
             _ => return None,
         })
-    }
-
-    /// True if a person is asked before the change is made.
-    pub fn needs_consent(&self) -> bool {
-        match self {
-            // A setting without effect harms nothing.
-            Warning::IpvsNamesNoDirector { .. } | Warning::DirectorsLackSysctl { .. } => false,
-            Warning::VipNamesNoDirectors { nobody, .. } => *nobody,
-            Warning::ObserversLackScripts { decided, .. } => !decided,
-            // Removals are judged by their traffic.
-            Warning::ServicesAreRemoved { .. }
-            | Warning::ServiceHasNoServers { .. }
-            | Warning::VipHasNoServices { .. } => false,
-            Warning::VipsAreNotProbed { .. } | Warning::VrrpListDiffers { .. } => false,
-            _ => true,
-        }
     }
 
     /// The text without [`Warning::fix`].
@@ -443,6 +436,13 @@ impl Warning {
                 "service {service}: {interface} of {node} is in a VRF, but IPVS looks for the \
                  route to {server} in the main table; make sure that there is one (`ip route get \
                  {server}` on each director)"
+            ),
+            Warning::SourceNatOnBridge { service, node, interface, tables } => write!(
+                f,
+                "service {service}: clients get no response, because source NAT fails on a bridge \
+                 that calls the firewall, as {interface} of {node} does; set \
+                 net.bridge.bridge-nf-call-{tables} and the bridge's own nf_call_{tables} to 0, \
+                 unless Docker or a hypervisor's firewall needs them, or forward by \"dr\""
             ),
             Warning::ServicesAreRemoved { services } => {
                 write!(

@@ -32,12 +32,13 @@ fn draining(state: &ClusterState) -> Option<Fault> {
         return None;
     }
     let message = format!("removed servers are draining: {}", join_abbreviated(&names));
-    let fix = "`lvs-agent history` shows when their connections end";
+    let fix = "`lvs-agent history` shows when their connections end, and `lvs-agent disable` ends \
+               them now";
     Some(Fault::info(Code::RemovedServerDraining, Subject::Cluster, message, fix))
 }
 
 /// Warns of the outage that the rollback of an unconfirmed change would cause.
-pub fn unsafe_rollback(state: &ClusterState, view: &ClusterView) -> Option<Fault> {
+fn unsafe_rollback(state: &ClusterState, view: &ClusterView) -> Option<Fault> {
     let services = emptied_by_rollback(state, view);
     if services.is_empty() {
         return None;

@@ -46,13 +46,11 @@ fn draining_the_last_server_warns() {
 }
 
 #[test]
-fn draining_under_a_hash_scheduler_warns() {
+fn draining_warns_only_under_dh() {
     let mut world = World::healthy();
-    for scheduler in [Scheduler::Sh, Scheduler::Mh] {
-        let advice = format!("set the {scheduler}-fallback flag, or disable the server");
+    for (scheduler, warnings) in [(Scheduler::Sh, 0), (Scheduler::Mh, 0), (Scheduler::Dh, 1)] {
         service(&mut world.state.rules).scheduler = scheduler;
-        let warnings = apply(&mut world, "r1", MaintenanceChange::Drain);
-        assert!(warnings[0].ends_with(&advice), "{warnings:?}");
+        assert_eq!(apply(&mut world, "r1", MaintenanceChange::Drain).len(), warnings);
         assert_eq!(apply(&mut world, "r1", MaintenanceChange::Disable), [""; 0]);
         apply(&mut world, "r1", MaintenanceChange::Enable);
     }

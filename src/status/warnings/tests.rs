@@ -509,3 +509,19 @@ fn vrf_warns_of_servers_behind_a_router() {
         );
     }
 }
+
+#[test]
+fn source_nat_fails_only_if_the_servers_are_behind_the_vips_bridge() {
+    let (state, mut view) = healthy();
+    let mut rules = web();
+    let servers = rules.services.values_mut().flat_map(|service| service.servers.values_mut());
+    servers.for_each(|server| server.forward = ForwardMethod::SourceNat);
+    network(&mut view, "d1").calls_iptables = ["eth0".to_owned()].into();
+    network(&mut view, "d1").addresses = [[192, 0, 2, 11].into(), [203, 0, 113, 11].into()].into();
+    for (lan, warns) in [("192.0.2.0/24", true), ("203.0.113.0/24", false)] {
+        let lan = Lan { mac: Mac([2; 6]), networks: [lan.parse().unwrap()].into() };
+        view.nodes.get_mut(&name("d1")).unwrap().neighbours.lans.insert("eth0".to_owned(), lan);
+        let names_it = |text: &String| text.contains("net.bridge.bridge-nf-call-iptables");
+        assert_eq!(messages(&rules, &state, &view).iter().any(names_it), warns);
+    }
+}

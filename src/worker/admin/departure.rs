@@ -39,7 +39,7 @@ pub(super) async fn guarded<T>(
         if guard.is_on() { impact.with_vips(&view, Some(&node)) } else { impact }
     });
     let effect = safety::outages(member, impact.await).await;
-    safety::enforce(guard, &effect)?;
+    guard.check(&effect)?;
     let servers = state.servers_of(me);
     let needs_agent =
         |target| state.rules.server(target).is_some_and(|(_, server)| !server.agentless);

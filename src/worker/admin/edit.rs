@@ -64,17 +64,18 @@ pub(super) async fn edit(
         _ => Vec::new(),
     };
     let traffic = match &attempt.after {
-        Ok(after) => outage_effect(member, after.clone(), change.drain).await,
+        Ok(after) => {
+            outage_effect(member, after.clone(), change.drain).await.accepting(after, false)
+        }
         Err(_) => TrafficEffect::default(),
     };
-    if change.guard.ask
-        && let Ok(after) = attempt.after.clone()
+    if change.guard.is_on()
+        && let Ok(after) = &attempt.after
     {
-        let state = state.clone();
-        let view = view.clone();
-        let mut found = blocking(move || new_warnings(&state.rules, &after, &state, &view)).await;
+        let (state, view, wanted) = (state.clone(), view.clone(), after.clone());
+        let mut found = blocking(move || new_warnings(&state.rules, &wanted, &state, &view)).await;
         found.extend(answering.iter().cloned());
-        change.guard.ask_about(&found, &traffic)?;
+        change.guard.check_change((&member.state(), after), &found, &traffic)?;
     }
     let ApplyOutcome { revision, changed, confirm_within_s } =
         revise(member, &change, base, |state| {

@@ -13,7 +13,7 @@ use lvs_model::{
     state::{ClusterState, Command, CommandRefusal, Target, join_abbreviated},
 };
 use lvs_queries::{MachineQuery, MachineResponse};
-use lvs_status::{consequences, unsafe_rollback};
+use lvs_status::consequences;
 use std::collections::BTreeSet;
 
 /// Fails unless this node is a director. A real server is told how to drain itself instead.
@@ -69,7 +69,9 @@ pub async fn change(
     };
     let claim = Claim { author, node: member.raft().name().clone(), reason: request.reason };
     let foreign = |state: &ClusterState| claims::on_servers(state, &selectors, change, &claim);
-    let is_free = |state: &ClusterState| safety::refuse_if_strict(guard, &foreign(state));
+    let is_free = |state: &ClusterState| guard.refuse_if_strict(&foreign(state));
+    let emptied =
+        safety::newly_emptied_by_rollback(&before, &member.view(), std::slice::from_ref(&command));
     let log_index = if needs_quorum {
         safety::commit(member, command, (guard, Some(&claim)), is_free).await?.index
     } else {
@@ -83,7 +85,7 @@ pub async fn change(
     let servers = Vec::from_iter(select(&state, &selectors));
     let mut warnings = consequences(&state, &member.view(), &servers);
     warnings.extend(foreign(&before));
-    warnings.extend(unsafe_rollback(&state, &member.view()).map(|fault| fault.to_string()));
+    warnings.extend(lvs_api::describe::at_rollback(&emptied));
     let drained_by_node = servers
         .iter()
         .filter(|target| state.drained_by_node(target).is_some())

@@ -58,7 +58,7 @@ pub(super) async fn plan(member: &Member, request: MemberPlanRequest) -> Traffic
     // A node that leaves drains its servers first, which the log does not show.
     for removal in &mut effect.removed {
         if is_leaving && removal.kind == RemovalKind::Server {
-            removal.drain_s.get_or_insert(DRAIN_TIME.as_secs());
+            removal.drain_s = Some(DRAIN_TIME.as_secs());
         }
     }
     TrafficEffect { emptied_by_rollback, ..effect }

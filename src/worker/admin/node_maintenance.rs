@@ -54,7 +54,7 @@ pub async fn change(
     let at_unix_s = BootClock.unix_now().as_secs();
     let command = Command::NodeMaintenance { name: node.clone(), on, force, at_unix_s };
     let foreign = |state: &ClusterState| claims::on_node(state, &node, on, &claim);
-    let is_free = |state: &ClusterState| safety::refuse_if_strict(guard, &foreign(state));
+    let is_free = |state: &ClusterState| guard.refuse_if_strict(&foreign(state));
     // A refusal should come before any VIP moves.
     is_free(&before)?;
     safety::judge(member, &before, std::slice::from_ref(&command), guard).await?;
@@ -85,6 +85,9 @@ pub async fn change(
             "refused because of --strict, after the VIP groups had left {node}: {}",
             lines.join("; ")
         )),
+        AdminError::Unconfirmed(harm) if !moves.is_empty() => {
+            AdminError::Unconfirmed(format!("{harm}; the VIP groups have already left {node}"))
+        }
         error => error,
     })?;
     tracing::info!(%node, on, "administrator changed node maintenance");
@@ -111,17 +114,19 @@ pub async fn change(
     warnings.extend(outcome.warning);
     warnings.extend(foreign(&before));
     if on {
-        warnings.extend(still_holding(member, &node).await);
+        let mut unfinished = Vec::from_iter(still_holding(member, &node).await);
         let (untaken, still_voting) =
             tokio::join!(untaken(member, &node, &held), still_voting(member, &node));
-        warnings.extend(untaken.into_iter().chain(still_voting));
-        match still_routed_to(member, &node).await {
-            Some(why) if !force => {
-                let why = format!("{node} is in maintenance, but must keep running: {why}");
-                return Err(AdminError::Refused(why));
-            }
-            why => warnings.extend(why),
+        unfinished.extend(untaken.into_iter().chain(still_voting));
+        let routed = still_routed_to(member, &node).await;
+        let must_run = routed.is_some() && !force;
+        unfinished.extend(routed);
+        if must_run || guard.strict && !unfinished.is_empty() {
+            let why = unfinished.join("; ");
+            let why = format!("{node} is in maintenance, but must keep running: {why}");
+            return Err(AdminError::Refused(why));
         }
+        warnings.extend(unfinished);
     }
     let servers = servers.into_iter().map(Into::into).collect();
     Ok(NodeMaintenanceResponse {

@@ -15,7 +15,7 @@ use lvs_model::{
     NodeName,
     state::{ChangeNote, ClusterState, Command, CommandRefusal, Revise, RevisionStanding, RuleSet},
 };
-use lvs_status::removed;
+use lvs_status::{Impact, removed};
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -137,7 +137,7 @@ fn command(
         state.check_change(&revise.note.source, confirm_within.is_some())?;
     }
     revise.confirm_within = confirm_within;
-    revise.drain = drain;
+    revise.drain = drain.or(revise.drain);
     Ok(Command::Revise(revise.into()))
 }
 
@@ -176,7 +176,9 @@ fn states(
     let before = member.state();
     let draining = before.draining_after(&rules, drain, 0);
     let after = before.with_rules(rules, BootClock.unix_now().as_secs());
-    (before, Arc::new(ClusterState { draining, ..after }))
+    let impact =
+        Impact { before: ClusterState::clone(&before), after: ClusterState { draining, ..after } };
+    (before, Arc::new(impact.with_vips(&member.view(), None).after))
 }
 
 #[cfg(test)]

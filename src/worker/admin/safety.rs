@@ -2,7 +2,7 @@
 
 use super::{effect::effect_between, traffic_effect::stops_service};
 use crate::lifecycle::{admin_errors::proposal_error, member::Member};
-use lvs_api::{AdminError, CHANGE_DEADLINE, RemovalKind, TrafficEffect, TrafficGuard, describe};
+use lvs_api::{AdminError, CHANGE_DEADLINE, RemovalKind, TrafficEffect, TrafficGuard};
 use lvs_base::tasks::blocking;
 use lvs_cluster::{
     gossip::ClusterView,
@@ -10,14 +10,11 @@ use lvs_cluster::{
 };
 use lvs_model::{
     Claim, ServiceName,
-    state::{ChangeSource, ClusterState, Command, CommandRefusal},
+    state::{ClusterState, Command, CommandRefusal, RuleSet, Target},
 };
-use lvs_status::{Impact, emptied_by_rollback, removed};
+use lvs_status::{Impact, consequences, emptied_by_rollback, removed};
 use std::sync::Arc;
 use tokio::time::{Instant, timeout_at};
-
-/// Maximum services and VIPs named in a refusal.
-const NAMED: usize = 20;
 
 /// Commits `command` if `guard` and `precondition` allow it. Both are asked again whenever another
 /// change comes first.
@@ -68,20 +65,48 @@ pub(super) async fn judge(
     let judged = state.clone();
     let view = member.view();
     let all = commands.to_vec();
-    let (impact, emptied_by_rollback) = blocking(move || {
-        let impact = Impact::predict(&judged, &all);
+    let (impact, emptied_by_rollback, warnings) = blocking(move || {
+        let mut impact = Impact::predict(&judged, &all);
+        let warnings = consequences(&impact.after, &view, &set_aside(&judged, &all));
         // Maintenance has its own rule for VIPs, which knows of VRRP routers outside the cluster.
-        let changes_members = all.iter().any(|command| command.member().is_some());
-        let impact = if changes_members { impact.with_vips(&view, None) } else { impact };
-        (impact, newly_emptied_by_rollback(&judged, &view, &all))
+        if all.iter().any(|command| command.member().is_some() || is_revise(command)) {
+            impact = impact.with_vips(&view, None);
+        }
+        (impact, newly_emptied_by_rollback(&judged, &view, &all), warnings)
     })
     .await;
     let mut effect = TrafficEffect { emptied_by_rollback, ..outages(member, impact).await };
-    // A file may move a service to another port, and has its own warnings for removing one.
-    if matches!(commands, [Command::Revise(revise)] if revise.note.source == ChangeSource::File) {
-        effect.removed.retain(|removal| removal.kind == RemovalKind::AllServers);
+    if let [Command::Revise(revise)] = commands
+        && !effect.removed.is_empty()
+    {
+        let mut wanted = RuleSet::clone(&state.rules);
+        revise.edit.apply_to(&mut wanted);
+        effect = effect.accepting(&wanted, guard.prune);
     }
-    enforce(guard, &effect).map(|()| Some(state.basis()))
+    guard.refuse_if_strict(&[effect.warnings(), warnings].concat())?;
+    guard.check(&effect).map(|()| Some(state.basis()))
+}
+
+fn is_revise(command: &Command) -> bool {
+    matches!(command, Command::Revise(_))
+}
+
+/// The servers whose overrides `commands` set.
+fn set_aside(state: &ClusterState, commands: &[Command]) -> Vec<Target> {
+    let mut targets = Vec::new();
+    for command in commands {
+        match command {
+            Command::Maintenance { of, .. } => targets.extend(state.rules.select(of)),
+            Command::MaintenanceOfSeveral { of, .. } => {
+                targets.extend(of.iter().flat_map(|of| state.rules.select(of)));
+            }
+            Command::NodeMaintenance { name, on: true, .. } => {
+                targets.extend(state.servers_of(name))
+            }
+            _ => {}
+        }
+    }
+    targets
 }
 
 /// The services that `commands` make dependent on a change which is already awaiting confirmation.
@@ -112,24 +137,4 @@ pub(super) async fn outages(member: &Member, Impact { before, after }: Impact) -
     let mut effect = effect_between(member, states, None).await;
     effect.removed.retain(|removal| removal.kind != RemovalKind::Server);
     effect
-}
-
-/// Fails if `guard` does not allow these [`outages`].
-pub(super) fn enforce(guard: TrafficGuard, effect: &TrafficEffect) -> Result<(), AdminError> {
-    let more = effect.removed.len().saturating_sub(NAMED);
-    let mut lines: Vec<String> = effect.removed.iter().take(NAMED).map(describe::removal).collect();
-    lines.extend((more > 0).then(|| format!("{more} more services or VIPs stop")));
-    lines.extend(describe::at_rollback(&effect.emptied_by_rollback));
-    refuse_if_strict(guard, &lines)?;
-    if guard.ask && effect.needs_consent() {
-        return Err(AdminError::Unconfirmed(lines.join("; ")));
-    }
-    Ok(())
-}
-
-pub(super) fn refuse_if_strict(guard: TrafficGuard, warnings: &[String]) -> Result<(), AdminError> {
-    if !guard.strict || warnings.is_empty() {
-        return Ok(());
-    }
-    Err(AdminError::Warned(warnings.iter().map(|line| format!("warning: {line}")).collect()))
 }

@@ -91,8 +91,7 @@ fn removal(after: &ClusterState, drain: Option<Duration>, removed: &Removed) -> 
         RemovedPart::Method(target) => (RemovalKind::Server, target.to_string(), None),
         RemovedPart::Server { target, drains } => {
             let configured = || after.rules.services.get(&target.service)?.drain_removed;
-            // A pool's selected members drain by default. `after` starts its drains at time 0, and
-            // adds a second to each.
+            // `after` starts its drains at time 0, and adds a second to each.
             let by_default = || {
                 let mut draining = after.draining.by_service().get(&target.service)?.iter().rev();
                 let found = draining.find(|one| one.server.name == target.server)?;
@@ -111,6 +110,7 @@ fn removal(after: &ClusterState, drain: Option<Duration>, removed: &Removed) -> 
         drain_s,
         addresses: emptied_addresses(after, removed),
         changes_method: matches!(removed.part, RemovedPart::Method(_)),
+        is_accepted: false,
     }
 }
 

@@ -1,9 +1,9 @@
 //! Probes this director's LAN for newly configured VIPs, which a non-member may already use.
 
 use lvs_base::clock::{BootClock, Clock};
-use lvs_cluster::gossip::ClusterView;
+use lvs_cluster::{directors::Directors, gossip::ClusterView};
 use lvs_model::{
-    NodeName, VipName,
+    NodeName, VipGroup, VipName,
     state::{ClusterState, RuleSet, Warning},
 };
 use lvs_vip::guard::arp_probe::{self, Targets};
@@ -86,10 +86,16 @@ fn new_vips(
         };
         old.contains(address) || found.iter().any(covers)
     };
+    // The MASTER of a VRRP group may be outside the cluster, unless a director is that already.
+    let is_shared = |group: &VipGroup| {
+        let is_ours = state.rules.vips.get(&group.name).is_some_and(|old| old.vrrp.is_some())
+            && Directors::new(state, view).latest_holder(&group.name).is_some();
+        group.mode.uses_bgp() || group.is_external() || group.vrrp.is_some() && !is_ours
+    };
     let vips = rules
         .vips
         .values()
-        .filter(|group| !group.mode.uses_bgp() && !group.is_external())
+        .filter(|group| !is_shared(group))
         .flat_map(|group| group.addresses.iter().map(move |address| (group, address)));
     for (group, address) in vips.filter(|(_, address)| !known(address)).take(MAX_PROBED) {
         let interface = network.local_interface(group.interface_of(*address), one_interface);
@@ -114,15 +120,13 @@ mod tests {
         let state = cluster();
         let mut rules = web();
         let v6: IpAddr = "2001:db8::100".parse().unwrap();
-        rules
-            .vips
-            .insert(name("six"), lvs_model::VipGroup { addresses: [v6].into(), ..vip("six", 103) });
+        rules.vips.insert(name("six"), VipGroup { addresses: [v6].into(), ..vip("six", 103) });
         for (group, number, interface) in
             [("new", 101, "eth0"), ("odd", 102, "eth9"), ("host", 21, "eth0")]
         {
             rules.vips.insert(
                 name(group),
-                lvs_model::VipGroup { interface: interface.to_owned(), ..vip(group, number) },
+                VipGroup { interface: interface.to_owned(), ..vip(group, number) },
             );
         }
         let network =

@@ -20,7 +20,7 @@ use crate::{
         refusals_task::RefusalsTask,
     },
     event_log::{self, EventSources, notify_task::Notifications},
-    expiry, verdict_task,
+    expiry, removed_servers_task, verdict_task,
 };
 use lvs_anycast::BgpInputs;
 use lvs_base::{
@@ -534,6 +534,8 @@ impl MemberParts {
         });
         let board = channels.conditions.clone();
         self.run("server expiry", |stop| expiry::task::run(raft.clone(), board, stop));
+        let view = channels.view.1.clone();
+        self.run("removed servers", |stop| removed_servers_task::run(raft.clone(), view, stop));
         let view = channels.view.1.clone();
         self.run_on(&self.threads.files, "rotation", |stop| {
             rotation_task::run(config.clone(), self.key_files.clone(), raft.clone(), view, stop)

@@ -238,6 +238,7 @@ mod tests {
     fn leaving_a_port_needs_prune() {
         let removal = lvs_api::Removal {
             changes_method: false,
+            is_accepted: false,
             kind: RemovalKind::Service,
             name: "http".to_owned(),
             open_connections: None,

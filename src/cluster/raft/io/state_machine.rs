@@ -276,6 +276,7 @@ impl StateMachine {
             | Command::NodeMaintenance { .. } => self.last_change = Some(id),
             Command::Verdicts(_)
             | Command::DrainsEnded { .. }
+            | Command::DrainsCut(_)
             | Command::ServerExpired(_)
             | Command::FileRecorded { .. } => {}
             _ => self.last_administration = Some(id),

@@ -15,7 +15,7 @@ use std::{
     cmp::Ordering,
     collections::{BTreeMap, BTreeSet},
     iter,
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
 };
 
 /// Changes to more services than this skip the fast path and go through [`ServiceCache::desired`].
@@ -34,6 +34,13 @@ pub struct ChangedService {
     pub key: ServiceKey,
     pub from: Shared<IpvsService>,
     pub to: Shared<IpvsService>,
+}
+
+/// A server that is in IPVS only to finish its connections.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::reconcile) enum DrainOf {
+    Failed(Target),
+    Removed(ServiceName, SocketAddr),
 }
 
 struct CachedInputs {
@@ -140,12 +147,22 @@ impl ServiceCache {
         self.plans.values().filter_map(|service_plan| service_plan.expires).min()
     }
 
-    /// Makes the next computation remove a failed server that is draining.
-    pub(in crate::reconcile) fn end_drain(&mut self, target: &Target, now: BootInstant) {
-        if let Some(service_plan) = self.plans.get_mut(&target.service) {
-            let decisions = service_plan.decisions.iter_mut();
-            decisions.filter(|of| of.target == *target).for_each(|of| of.drain = None);
-            service_plan.expires = Some(now);
+    /// Makes the next computation take a failed or removed server that is draining out of IPVS.
+    pub(in crate::reconcile) fn end_drain(&mut self, drain: &DrainOf, now: BootInstant) {
+        match drain {
+            DrainOf::Failed(target) => {
+                let Some(service_plan) = self.plans.get_mut(&target.service) else { return };
+                let decisions = service_plan.decisions.iter_mut();
+                decisions.filter(|of| of.target == *target).for_each(|of| of.drain = None);
+                service_plan.expires = Some(now);
+            }
+            DrainOf::Removed(service, endpoint) => {
+                if let Some(service_plan) = self.plans.get_mut(service)
+                    && service_plan.removed.cut.insert(*endpoint)
+                {
+                    service_plan.expires = Some(now);
+                }
+            }
         }
     }
 }

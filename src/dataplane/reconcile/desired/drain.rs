@@ -8,21 +8,17 @@
 //!       ▲────────────────────────── returns ─────────────────────┘
 //! ```
 
-use super::DesiredInput;
+use super::{DesiredInput, removed_servers::has_drained_sticky_clients};
 use crate::{
     kernel::sysctls::settings::expire_templates,
     reconcile::{
         clients::ClientGroup,
         decision::{Class, Decision, Drain, OutReason, PoolOutage, Presence, StickyClients},
         pool::{Judgement, Pool},
-        weight,
     },
 };
 use lvs_base::clock::BootInstant;
-use lvs_model::{
-    Listener, Protocol, RealServer, Scheduler, Service, Weight,
-    state::{FailureKind, Target, Verdict},
-};
+use lvs_model::{Listener, Protocol, RealServer, Scheduler, Service, Weight, state::FailureKind};
 use std::time::Duration;
 
 /// How long a silent machine keeps its connections. It outlasts a link flap or a paused virtual
@@ -177,7 +173,7 @@ pub(super) fn update(
         }
     }
     if decisions.iter().any(Decision::moves_sticky_clients)
-        && has_drained_sticky_clients(input, service, decisions)
+        && has_drained_sticky_clients(input, service)
     {
         // Leaving IPVS moves only the server's own clients.
         let failed = decisions.iter_mut().filter(|decision| decision.moves_sticky_clients());
@@ -239,30 +235,6 @@ fn flow_limit(
         // Flows never return, so they would all stay on the first server that is back.
         _ => was_pool_down.then_some(PAUSE),
     }
-}
-
-/// True if a working server of this or another persistent service is drained.
-fn has_drained_sticky_clients(
-    input: &DesiredInput<'_>,
-    service: &Service,
-    decisions: &[Decision],
-) -> bool {
-    // The result depends on other services, so the plan must not be cached.
-    input.read_kernel.set(true);
-    let state = &input.state;
-    let is_drained = |target: &Target| {
-        let is_down =
-            state.verdicts.get(target).is_some_and(|(verdict, _)| *verdict == Verdict::Down);
-        state.rules.server(target).is_some_and(|(service, server)| {
-            let share = weight::share(state, target, server);
-            service.persistence.is_some()
-                && !is_down
-                && share.is_some_and(|share| !share.takes_new())
-        })
-    };
-    let own = decisions.iter().map(|decision| &decision.target);
-    state.draining.in_service(service).next().is_some()
-        || own.chain(state.maintenance.keys()).any(is_drained)
 }
 
 /// A move cannot be undone, so sticky clients wait for evidence that their server cannot serve.

@@ -1,19 +1,16 @@
-//! Finds the failed servers that clients would still reach at weight 0.
+//! Finds the failed and removed servers that clients would still reach at weight 0.
 
 use crate::{
     kernel::{Connection, DataPlane, KernelState, ServiceKey, sysctls::settings::expire_templates},
-    reconcile::desired::Desired,
+    reconcile::desired::{Desired, DrainOf},
 };
-use lvs_model::{
-    Listener, Protocol,
-    state::{ClusterState, Target},
-};
+use lvs_model::{Listener, Protocol, state::ClusterState};
 use std::{collections::BTreeSet, net::IpAddr};
 
 /// Remembers the draining servers of mark services whose flows were examined. At weight 0 they get
 /// no new ones.
 #[derive(Default)]
-pub(super) struct HarmfulDrains(BTreeSet<Target>);
+pub(super) struct HarmfulDrains(BTreeSet<DrainOf>);
 
 impl HarmfulDrains {
     /// The servers whose drain must end: those with persistent clients that the kernel would not
@@ -23,20 +20,28 @@ impl HarmfulDrains {
         plane: &mut impl DataPlane,
         state: &ClusterState,
         (wanted, kernel): (&Desired, &KernelState),
-    ) -> Vec<Target> {
-        let draining = wanted.decisions.iter().filter(|decision| decision.drain.is_some());
+    ) -> Vec<DrainOf> {
+        let failed = wanted.decisions.iter().filter(|decision| decision.drain.is_some());
+        let failed = failed.filter_map(|decision| {
+            let (service, server) = state.rules.server(&decision.target)?;
+            let drain = DrainOf::Failed(decision.target.clone());
+            Some((drain, service, server, decision.moves_sticky_clients()))
+        });
+        let removed = state.draining.all(&state.rules);
+        let removed = removed.filter(|(_, one)| one.moves_clients && !wanted.services.is_empty());
+        let removed = removed.map(|(service, one)| {
+            let drain = DrainOf::Removed(service.name.clone(), service.endpoint(&one.server));
+            (drain, service, &one.server, service.persistence.is_some())
+        });
         let examined = std::mem::take(&mut self.0);
         let mut harmful = Vec::new();
-        let mut new = Vec::<(&Target, IpAddr)>::new();
-        for decision in draining {
-            let target = &decision.target;
-            let Some((service, server)) = state.rules.server(target) else { continue };
-            if decision.moves_sticky_clients() && !expire_templates().is_in_force(&kernel.settings)
-            {
-                harmful.push(target.clone());
+        let mut new = Vec::<(DrainOf, IpAddr)>::new();
+        for (drain, service, server, moves_sticky_clients) in failed.chain(removed) {
+            if moves_sticky_clients && !expire_templates().is_in_force(&kernel.settings) {
+                harmful.push(drain);
             } else if matches!(service.listener, Listener::Mark(_)) {
-                self.0.insert(target.clone());
-                new.extend((!examined.contains(target)).then_some((target, server.address)));
+                self.0.insert(drain.clone());
+                new.extend((!examined.contains(&drain)).then_some((drain, server.address)));
             }
         }
         if !new.is_empty() {
@@ -44,7 +49,7 @@ impl HarmfulDrains {
             let by_mark = flows.iter().filter(|flow| !has_own_service(flow, kernel));
             let servers: BTreeSet<IpAddr> = by_mark.map(|flow| flow.ends[2].ip()).collect();
             new.retain(|(_, address)| servers.contains(address));
-            harmful.extend(new.into_iter().map(|(target, _)| target.clone()));
+            harmful.extend(new.into_iter().map(|(drain, _)| drain));
         }
         harmful
     }

@@ -155,7 +155,7 @@ pub(super) fn read<'t>(
         written,
         is_current: false,
         vip_probe,
-        drain_removed: drain_removed.map(|time| time.value).filter(|time| !time.is_zero()),
+        drain_removed: drain_removed.map(|time| time.value),
     }
 }
 

@@ -90,6 +90,7 @@ impl SourceMap {
             | Warning::ThresholdCountsClosed { service, .. }
             | Warning::SlowStartFloods { service, .. }
             | Warning::ServiceHasNoServers { service }
+            | Warning::SourceNatOnBridge { service, .. }
             | Warning::ServerIsBeyondVrf { service, .. }
             | Warning::ObserversLackScripts { service, .. }
             | Warning::ObserversLackInterface { service, .. }

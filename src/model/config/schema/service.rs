@@ -54,8 +54,8 @@ fn listener() -> Vec<Key> {
              directors map a client to the same server.",
         ),
         Key::new("scheduler_flags", list(text())).default(json!([])).about(
-            "Flags of the scheduler: `\"sh-fallback\"`, `\"sh-port\"`, `\"mh-fallback\"`, \
-             `\"mh-port\"`, or `\"flag-1\"` to `\"flag-3\"`.",
+            "Flags of the scheduler: `\"sh-port\"`, `\"mh-port\"`, or `\"flag-1\"` to \
+             `\"flag-3\"`. `\"sh-fallback\"` and `\"mh-fallback\"` are always on.",
         ),
         Key::new("one_packet", switch()).default(false).about(
             "Schedule each datagram separately; `\"udp\"` and `mark` only. With NAT, clients \
@@ -145,9 +145,9 @@ fn rotation() -> Vec<Key> {
              and fails its VIPs over. A single server of several is always taken out of \
              rotation.",
         ),
-        Key::new("drain_removed", duration()).default("0s").about(
-            "How long a removed server [keeps its \
-             connections](changes.md#drain-removed-servers), up to 7 days.",
+        Key::new("drain_removed", duration()).if_absent("5 minutes, for connections only").about(
+            "How long a removed server [keeps all its clients](changes.md#drain-removed-servers), \
+             up to 7 days. `\"0s\"` resets its connections.",
         ),
         Key::new("vip_probe", switch())
             .default(true)

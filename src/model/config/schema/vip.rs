@@ -92,8 +92,9 @@ fn vrrp() -> Vec<Key> {
             "A sync group name. Its groups, at least two with equal `priorities`, stay on one \
              director.",
         ),
-        Key::new("password", text())
-            .about("Version 2 only: 1 to 8 characters, sent in clear text."),
+        Key::new("password", text()).about(
+            "Version 2 only: 1 to 8 characters, sent in clear text. Give the file mode 600.",
+        ),
         Key::new("peers", list(text()))
             .if_absent("multicast")
             .about("Unicast addresses of all routers, including the directors."),
@@ -126,7 +127,7 @@ fn vrrp() -> Vec<Key> {
                  routers need `\"message-only\"`. Both are accepted.",
             ),
         Key::table("auth_hmac", auth_hmac())
-            .about("Signs advertisements, as keepalived 2.4.2 does."),
+            .about("Signs advertisements, as keepalived 2.4.2 does. Give the file mode 600."),
     ]
 }
 

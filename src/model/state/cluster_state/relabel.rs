@@ -138,6 +138,8 @@ mod tests {
         }
         state.apply(&label(&state, &["r1"], "db")).unwrap();
         assert!(state.draining.next_end_unix_s().is_some());
+        // From the next level on, a rollback by command lets connections finish.
+        state.level = Level(6);
         roll_back(&mut state, 4);
         assert_eq!(state.draining.next_end_unix_s(), None);
     }

@@ -11,7 +11,7 @@ use crate::kernel::{
     },
 };
 use lvs_model::{NodeNetwork, bgp::is_bgp_interface};
-use std::{collections::BTreeSet, net::IpAddr};
+use std::{collections::BTreeSet, fs, net::IpAddr};
 
 /// The interfaces and permanent addresses of this network namespace.
 pub async fn node_network(netlink: &Addresses) -> Result<NodeNetwork, AddressError> {
@@ -22,12 +22,29 @@ pub async fn node_network(netlink: &Addresses) -> Result<NodeNetwork, AddressErr
     let addresses = published.into_iter().map(|found| found.address).collect();
     let in_vrf = vrf_tables(netlink).await?.into_keys().collect();
     Ok(NodeNetwork {
+        calls_iptables: bridges_that_call("iptables", &interfaces),
+        calls_ip6tables: bridges_that_call("ip6tables", &interfaces),
         interfaces,
         in_vrf,
         addresses,
         more_addresses: !others.is_empty(),
         ..NodeNetwork::default()
     })
+}
+
+/// The bridges that pass packets to these `tables`, by the sysctl or by their own option
+/// (`br_nf_pre_routing` in net/bridge/br_netfilter_hooks.c).
+fn bridges_that_call(tables: &str, interfaces: &BTreeSet<String>) -> BTreeSet<String> {
+    let is_on = |path: String| fs::read_to_string(path).ok().map(|value| value.trim() != "0");
+    // The sysctl exists only while br_netfilter is loaded.
+    let Some(all_do) = is_on(format!("/proc/sys/net/bridge/bridge-nf-call-{tables}")) else {
+        return BTreeSet::new();
+    };
+    let calls = |name: &&String| {
+        let own = is_on(format!("/sys/class/net/{name}/bridge/nf_call_{tables}"));
+        own.is_some_and(|own| own || all_do)
+    };
+    interfaces.iter().filter(calls).cloned().collect()
 }
 
 /// Includes alternative names, and skips the links that the agent creates for VIPs.

@@ -198,10 +198,8 @@ fn silence_counts_from_its_own_start() {
 fn hashing_and_persistence_send_no_new_clients_to_a_draining_server() {
     for scheduler in [Scheduler::Sh, Scheduler::Mh] {
         let mut pool = Pool::new(|service| service.scheduler = scheduler.clone());
-        let plain = pool.desired().services[&http()].options.clone();
-        let options = pool.fail(&[("r1", Stopped)]).desired().services[&http()].options.clone();
-        assert_eq!(options, plain.clone().with_flags(SchedulerFlags::HASH_FALLBACK, false));
-        assert_eq!(pool.pass("r1").desired().services[&http()].options, plain);
+        let flags = pool.desired().services[&http()].options.scheduler_flags();
+        assert_eq!(flags, SchedulerFlags::HASH_FALLBACK);
     }
     let mut pool = Pool::new(|service| service.scheduler = Scheduler::Dh);
     assert_eq!(pool.fail(&[("r1", Stopped)]).weights(), FULL[1..]);
@@ -209,6 +207,20 @@ fn hashing_and_persistence_send_no_new_clients_to_a_draining_server() {
     let mut pool = Pool::new(with_persistence);
     assert!(pool.fail(&[("r1", Stopped)]).moves_sticky_clients());
     assert!(!pool.pass("r1").moves_sticky_clients());
+}
+
+#[test]
+fn removed_server_keeps_its_connections_but_not_its_sticky_clients() {
+    let mut pool = Pool::new(with_persistence);
+    let mut rules = lvs_model::state::RuleSet::clone(&pool.state.rules);
+    rules.services.values_mut().for_each(|service| drop(service.servers.remove(&name("r3"))));
+    pool.state.level = lvs_model::state::FINISHES_FROM;
+    pool.state = pool.state.with_rules(rules, 0);
+    assert_eq!(pool.weights(), [(21, 21), (22, 22), (23, 0)]);
+    assert!(pool.moves_sticky_clients());
+    maintenance::set_maintenance(&mut pool.state, "r2", MaintenanceChange::Drain);
+    assert_eq!(pool.weights(), [(21, 21), (22, 0)], "the sysctl would move r2's clients");
+    assert!(!pool.moves_sticky_clients());
 }
 
 #[test]

@@ -91,14 +91,9 @@ fn invalid_service_options_are_rejected() {
             "`path_fault_grace` and `path_fault_share` need [service.check]",
         ),
         (
-            "port = 80\ninhibit = true\nscheduler = \"sh\"",
-            "`inhibit`: scheduler sh still maps some clients to a server of weight 0, and they \
-             get no response: add its flag \"sh-fallback\"",
-        ),
-        (
-            "port = 80\ninhibit = true\nscheduler = \"mh\"\nscheduler_flags = [\"mh-port\"]",
-            "`inhibit`: scheduler mh still maps some clients to a server of weight 0, and they \
-             get no response: add its flag \"mh-fallback\"",
+            "port = 80\ninhibit = true\nscheduler = \"dh\"",
+            "`inhibit`: scheduler dh still maps some clients to a server of weight 0, and they \
+             get no response: use another scheduler",
         ),
         (
             "port = 80\ninhibit = true\n[service.persistence]",

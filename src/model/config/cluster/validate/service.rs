@@ -2,8 +2,8 @@
 
 use super::{DraftServer, DraftService};
 use crate::{
-    Check, CheckKind, ForwardMethod, IpvsSettings, Listener, Protocol, RealServer, Scheduler,
-    ServerOrigin, Tunnel,
+    Check, CheckKind, ForwardMethod, IpvsSettings, Listener, Protocol, RealServer, ServerOrigin,
+    Tunnel,
     config::{document::Located, problem::ProblemCollector},
 };
 use std::{
@@ -202,18 +202,12 @@ pub(super) fn inhibited(
              stay on the failed server; remove it";
         problems.add(service.at, what);
     }
-    if let Some(scheduler) = service
-        .scheduler
-        .as_ref()
-        .filter(|known| known.rejects_clients_at_weight_zero(service.scheduler_flags))
+    if let Some(scheduler) =
+        service.scheduler.as_ref().filter(|known| known.rejects_clients_at_weight_zero())
     {
-        let instead = match scheduler {
-            Scheduler::Sh | Scheduler::Mh => format!("add its flag \"{scheduler}-fallback\""),
-            _ => "use another scheduler".to_owned(),
-        };
         let what = format!(
             "`inhibit`: scheduler {scheduler} still maps some clients to a server of weight 0, \
-             and they get no response: {instead}"
+             and they get no response: use another scheduler"
         );
         problems.add(service.at, what);
     }

@@ -72,7 +72,7 @@ fn member_enters_and_leaves_the_pool_without_a_revision() {
     assert_eq!((state.revision, state.rules_version()), (revision, version + 1));
     state.apply(&Command::NodeLeft(name("r3"))).unwrap();
     assert_eq!((servers(&state).len(), state.labels.len()), (0, 1));
-    assert_eq!(state.draining.next_end_unix_s(), Some(11), "its connections get time to finish");
+    assert_eq!(state.draining.next_end_unix_s(), Some(301), "its connections get time to finish");
 }
 
 #[test]
