@@ -2,11 +2,12 @@
 
 mod advice;
 mod causes;
-pub(crate) mod changes;
+mod changes;
 mod cluster;
 mod effects;
 mod new_group;
 mod node;
+mod outages;
 pub(crate) mod own;
 mod readiness;
 mod service;
@@ -133,12 +134,14 @@ impl ConditionList<'_, '_> {
 
     fn finish(self, status: &mut Status) {
         let causes = causes::CauseContext::new(self.input, &status.vips);
+        let hints = outages::OutageHints::new(self.input);
         let mut conditions = Vec::new();
         status.problems.clear();
         for ListedCondition { mut condition, is_transient, line } in self.conditions {
             let lasted = self.input.lasted.as_ref().filter(|_| is_transient);
             let is_waiting = lasted.is_some_and(|lasted| !lasted.contains(&condition.name()));
             effects::prefix(&mut condition);
+            hints.add_to(&mut condition);
             if line == LineVisibility::Always || (line == LineVisibility::OnceLasted && !is_waiting)
             {
                 status.add_line(&condition);

@@ -14,6 +14,7 @@ use super::{
     text::{Palette, Tone, clean, wrap},
 };
 use lvs_api::status::{Ratings, Status};
+use lvs_base::clock::{BootClock, Clock, unix_ms};
 
 const INDENT: usize = 2;
 /// Text is not wrapped any narrower.
@@ -29,13 +30,16 @@ pub(crate) struct StatusView {
     /// The width of text. Tables may exceed it rather than clip a name or an address.
     pub(crate) width: usize,
     pub(crate) palette: Palette,
+    /// The time from which the ages of problems are counted.
+    pub(crate) now_unix_ms: u64,
 }
 
 impl StatusView {
     /// The brief view, for a terminal with this many columns or for a pipe.
     pub(crate) fn new(columns: Option<usize>, palette: Palette) -> Self {
         let width = columns.map_or(WIDTH, |columns| columns.clamp(MIN_WIDTH, WIDTH));
-        Self { verbose: false, advice: false, width, palette }
+        let now_unix_ms = unix_ms(BootClock.unix_now());
+        Self { verbose: false, advice: false, width, palette, now_unix_ms }
     }
 
     /// Returns nothing if the body is empty.

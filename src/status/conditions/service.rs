@@ -180,8 +180,7 @@ impl PoolTrouble {
                     _ => format!("{servers} that fail their check still get the clients"),
                 };
                 let message = format!("{is_down}: it has no healthy server; {kept} ({votes})");
-                let fix = "repair the servers; if the check is wrong, correct it, or undo the \
-                           last change with `lvs-agent rollback`";
+                let fix = "repair the servers, or correct the check if it is wrong";
                 Fault::critical(Code::ServiceDown, subject, message, fix)
             }
             Self::Starting => {

@@ -7,7 +7,7 @@ use crate::render::{
     text::{Tone, clean, columns},
 };
 use lvs_api::{
-    describe::{starting, traffic_caveat},
+    describe::{age, starting, traffic_caveat},
     status::Status,
 };
 use lvs_model::{Code, Condition, Severity};
@@ -33,12 +33,12 @@ fn problems(status: &Status, view: StatusView) -> Vec<String> {
         all().partition(|of| of.covered_by.as_ref().is_some_and(|cause| names.contains(cause)));
     let mut lines = Vec::new();
     for fault in faults {
-        let message = format!("{}: {}{}", fault.severity, code(fault, view), fault.message);
+        let message = format!("{}: {}", fault.severity, with_age(fault, status, view));
         lines.extend(with_fix(severity_tone(fault.severity), &message, &fault.fix, view));
         let name = Some(fault.name());
         for effect in effects.extract_if(.., |effect| effect.covered_by == name) {
-            let text = if view.verbose { effect.to_string() } else { effect.message.clone() };
-            lines.extend(below(&format!("also: {}{text}", code(effect, view)), view));
+            let fix = if view.verbose { format!(": {}", effect.fix) } else { String::new() };
+            lines.extend(below(&format!("also: {}{fix}", with_age(effect, status, view)), view));
         }
     }
     // Only an agent whose causes form a chain leaves any.
@@ -70,6 +70,13 @@ fn notes(status: &Status, is_starting: bool, view: StatusView) -> Vec<String> {
         .chain(status.no_fence.iter().map(|why| format!("kernel fence unavailable: {why}")));
     lines.extend(others.flat_map(|text| view.text(Tone::Plain, &text)));
     lines
+}
+
+/// An agent without a member does not know since when that is so.
+fn with_age(problem: &Condition, status: &Status, view: StatusView) -> String {
+    let age = age(view.now_unix_ms.saturating_sub(problem.since_unix_ms));
+    let age = if status.cluster.is_some() { format!(" (for {age})") } else { String::new() };
+    format!("{}{}{age}", code(problem, view), problem.message)
 }
 
 /// Goes before a message in the verbose view, for `explain CODE`.

@@ -8,8 +8,13 @@ use lvs_api::status::{
 use lvs_model::{Condition, Scope, Severity, TrackHealth};
 
 const PLAIN: Palette = Palette { colours: false };
-const BRIEF: StatusView =
-    StatusView { verbose: false, advice: false, width: WIDTH, palette: PLAIN };
+const BRIEF: StatusView = StatusView {
+    verbose: false,
+    advice: false,
+    width: WIDTH,
+    palette: PLAIN,
+    now_unix_ms: 1_800_000_009_000,
+};
 const VERBOSE: StatusView = StatusView { verbose: true, advice: true, ..BRIEF };
 
 fn healthy() -> Status {
@@ -25,7 +30,7 @@ fn healthy() -> Status {
 }
 
 fn on_a_small_screen(shown: &Status) -> String {
-    let text = status(shown, StatusView::new(Some(80), PLAIN));
+    let text = status(shown, StatusView { width: 80, ..BRIEF });
     assert!(text.lines().count() < 24 && text.lines().all(|line| columns(line) <= 80), "{text}");
     text
 }
@@ -83,8 +88,8 @@ fn effects_stand_below_their_cause() {
     };
     let mut shown = sample::status();
     shown.conditions.extend([covered("orphan", "not listed"), covered("b", "node_unreachable r3")]);
-    let expected = "\nPROBLEMS\n  warning: node r3 is unreachable: check the machine\n    also: b \
-                    web\n  warning: orphan web: check the machine\n\n";
+    let expected = "\nPROBLEMS\n  warning: node r3 is unreachable (for 9s): check the machine\n    \
+                    also: b web (for 9s)\n  warning: orphan web (for 9s): check the machine\n\n";
     assert!(status(&shown, BRIEF).contains(expected), "{}", status(&shown, BRIEF));
 }
 
