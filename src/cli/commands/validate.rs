@@ -15,12 +15,12 @@ use lvs_base::{
 use lvs_cluster::members::enrol::SecretProblem;
 use lvs_health::script_runner::refused_commands;
 use lvs_model::{
-    Fault,
+    Fault, Service,
     config::{
         AgentConfig, Files, LoadError, cluster, decode_file, load_agent, mysql_port, parse_agent,
         read_agent_from,
     },
-    state::{RuleSet, removals},
+    state::{RuleSet, join_abbreviated, removals},
 };
 use lvs_transport::files;
 use std::path::Path;
@@ -112,6 +112,7 @@ fn validate_cluster(files: Files, prune: bool, is_json: bool) -> Result<Exit, Co
     let mut warnings = if prune { Vec::new() } else { removals(&RuleSet::default(), &rules) };
     warnings.extend(mysql_port::bare_checks(&rules));
     warnings.extend(lvs_model::config::pitfalls(&rules));
+    let notes = Vec::from_iter(unchecked_note(&rules));
     if is_json {
         print_json(&serde_json::json!({
             "file": file_name,
@@ -121,6 +122,7 @@ fn validate_cluster(files: Files, prune: bool, is_json: bool) -> Result<Exit, Co
             "services": rules.services.len(),
             "servers": rules.targets().count(),
             "warnings": warnings,
+            "notes": notes,
         }))?;
         return Ok(Exit::Ok);
     }
@@ -131,7 +133,24 @@ fn validate_cluster(files: Files, prune: bool, is_json: bool) -> Result<Exit, Co
     ];
     terminal::print(&format!("{file_name} is valid: {}\n", parts.join(", ")))?;
     terminal::warn(&render::warnings(&warnings, || files));
+    notes.iter().for_each(|note| terminal::note(&format!("note: {note}")));
     Ok(Exit::Ok)
+}
+
+fn unchecked_note(rules: &RuleSet) -> Option<String> {
+    let is_unchecked = |service: &Service| {
+        let selected = service.selection().map(|selection| &selection.template);
+        service.servers.values().chain(selected).any(|server| !service.is_checked(server))
+    };
+    let unchecked = rules.services.values().filter(|service| is_unchecked(service));
+    let names: Vec<_> = unchecked.map(|service| &service.name).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "service {}: a dead server would keep getting clients, because it has no health check; \
+             add one, such as `check = {{ type = \"tcp\" }}`",
+            join_abbreviated(&names)
+        )
+    })
 }
 
 fn plural(count: usize, noun: &str) -> String {
