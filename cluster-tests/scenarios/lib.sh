@@ -146,6 +146,8 @@ claim_v6() { on "$1" ip addr add "$2" dev eth0 nodad && let_others_run; }
 # sends_to DIRECTOR SERVER: true if the director's kernel has the server (r1…) with a weight above
 # 0.
 sends_to() { on "$1" ipvsadm -Ln | awk -v server="$(address "$2"):80" '$1 == "->" && $2 == server && $4 > 0 { found = 1 } END { exit !found }'; }
+# without_fallback: filters the output of `ipvsadm -Sn`. The agent adds that flag to `sh` and `mh`.
+without_fallback() { sed -E 's/ -b [sm]h-fallback$//; s/ -b [sm]h-fallback,/ -b /'; }
 sends_to_all() { sends_to "$1" r1 && sends_to "$1" r2 && sends_to "$1" r3; }
 both() { "$1" d1 "${@:2}" && "$1" d2 "${@:2}"; }
 
@@ -220,6 +222,8 @@ refused() {
 
 # token HOST [OPTION…]: creates a join token on HOST.
 token() { on "$1" lvs-agent token create --json "${@:2}" | jq -r .token; }
+# printed_takeover FILE: the command that `takeover` has printed, with the token as its last word.
+printed_takeover() { sed -nE 's/^ *echo (\S+) \| (.*) --token-file -(.*)/\2\3 --token \1/p' "$1"; }
 # setting HOST LINE…: appends to agent.toml. renamed HOST NAME and set_roles HOST ROLE edit it, and
 # are for hosts whose agent has not run yet.
 setting() { local host=$1 && shift && printf '%s\n' "$@" | on "$host" sh -c 'cat >>/etc/lvs-agent/agent.toml'; }
@@ -230,7 +234,7 @@ forget_all() {
   local host
   for host in d1 d2 r1 r2 r3; do
     if agent-pids $host >/dev/null 2>&1; then
-      on $host lvs-agent leave --force >"$SCRATCH/left" 2>&1 || { cat "$SCRATCH/left" && give_up "$host does not leave"; }
+      on $host lvs-agent leave --force --yes >"$SCRATCH/left" 2>&1 || { cat "$SCRATCH/left" && give_up "$host does not leave"; }
       stop-agent $host
     fi
     on $host sh -c 'rm -rf /var/lib/lvs-agent/*'

@@ -46,7 +46,7 @@ first=$(if part upgrade; then echo "$VM_DEB_PREVIOUS"; else echo "$VM_DEB"; fi)
 for name in $NODES; do expect "installed on $name" show_output install_on "$name" "$first"; done
 for name in $SERVERS; do on "$name" sh -c "hostname >/var/www/html/index.html; systemctl enable -q --now nginx" 2>/dev/null; done
 for name in $NODES; do expect "configure on $name" show_output on "$name" lvs-agent configure --roles "$(roles "$name")" --timing $TIMING; done
-token=$(on d1 lvs-agent init --json | jq -r .token.token)
+on d1 lvs-agent init >/dev/null && token=$(on d1 lvs-agent token create --json --uses 16 --roles director,real-server,witness | jq -r .token)
 for name in d2 $SERVERS; do expect "$name joins" show_output on "$name" lvs-agent join "$(place d1)" --token "$token"; done
 interface=$(on d1 ip -o route get $NETWORK.1 | sed -n 's/.* dev \([^ ]*\).*/\1/p')
 {
@@ -180,7 +180,7 @@ fi
 
 if part purge; then
   step "A real server leaves the cluster and its package is purged, under traffic."
-  purge_of() { on "$1" lvs-agent leave >"$VM_WORK/purge.$1" 2>&1 && on "$1" apt-get purge -y -q lvs-agent >>"$VM_WORK/purge.$1" 2>&1; }
+  purge_of() { on "$1" lvs-agent leave --yes >"$VM_WORK/purge.$1" 2>&1 && on "$1" apt-get purge -y -q lvs-agent >>"$VM_WORK/purge.$1" 2>&1; }
   under_traffic "remove-r1" purge_of r1
   expect_eq "failed while r1 was taken out" "$(value failed "$LINE")" 0
   expect_eq "the VIP on lo of r1" "$(on r1 ip -o addr show dev lo | grep -c "$VIP")" 0

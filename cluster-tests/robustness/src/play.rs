@@ -235,7 +235,7 @@ impl Player {
         }
         let first = run.ledger.entries.len();
         for &node in self.pristine.keys() {
-            run.order(Order::new(node, "withdraw", Effect::Other, Manner::default()))?;
+            run.order(Order::new(node, "withdraw --yes", Effect::Other, Manner::default()))?;
         }
         run.finish_jobs()?;
         for &node in self.pristine.keys() {

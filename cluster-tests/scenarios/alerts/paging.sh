@@ -7,7 +7,7 @@
 
 PROJECT=$(readlink -f "$(dirname "$0")/../../..")
 ETC=$SCRATCH/etc
-mkdir "$ETC"
+mkdir "$ETC" "$SCRATCH/default"
 start_mock
 
 # The manual runs on the client, with these stand-ins.
@@ -16,19 +16,23 @@ set -e
 apt-get() { :; }
 ssh() { on "d\${1#root@10.0.0.1}" sh -c "\${*:2}"; }
 systemctl() {
+  [ -e prometheus.yml ] || return 0
   sed -i 's|https://ntfy.sh/[^?-]*-[0-9a-f]*|$MOCK/plain/ntfy|' alertmanager.yml
   sed -i 's|/etc/prometheus|$ETC|' prometheus.yml
-  prometheus --config.file prometheus.yml --storage.tsdb.path tsdb 2>"$LVS_LAB_LOG/prometheus.log" &
-  prometheus-alertmanager --config.file alertmanager.yml --storage.path alerts --cluster.listen-address= 2>"$LVS_LAB_LOG/alertmanager.log" &
+  . ../default/prometheus
+  prometheus \$ARGS --config.file prometheus.yml --storage.tsdb.path tsdb 2>"$LVS_LAB_LOG/prometheus.log" &
+  . ../default/prometheus-alertmanager
+  prometheus-alertmanager \$ARGS --config.file alertmanager.yml --storage.path alerts 2>"$LVS_LAB_LOG/alertmanager.log" &
   sleep 30
 }
 STANDINS
 sed -n '/^```sh$/,/^```$/{/^```/!p}' "$PROJECT/docs/paging.md" |
-  sed "s|/etc/prometheus|$ETC|; s|/usr/share/lvs-agent|$PROJECT/examples|" >>"$SCRATCH/manual.sh"
+  sed "s|/etc/prometheus|$ETC|; s|/etc/default|$SCRATCH/default|; s|/usr/share/lvs-agent|$PROJECT/examples|" >>"$SCRATCH/manual.sh"
 expect "the cluster serves" wait_until 20 serves
 show_output on c bash "$SCRATCH/manual.sh" || give_up "a command of the manual fails"
 expect_eq "scraped directors" "$(grep -c '=> 1 @' "$SCRATCH/last-output")" 2
 expect "Prometheus knows Alertmanager" grep -qF '"activeAlertmanagers":[{' "$SCRATCH/last-output"
+expect_eq "their ports on the network" "$(on c ss -Hltun | awk '$5 ~ /:909[034]$/ && $5 !~ /^127/')" ""
 
 # sent RECEIVER: one line for each message about the cluster, with its firing alerts.
 sent() {

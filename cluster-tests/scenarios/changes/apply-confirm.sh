@@ -30,7 +30,7 @@ survivor=$(other "$leader")
 case $leader in d*) via=$leader ;; *) via=d2 ;; esac
 start probe on c probe http "http://$VIP/" --every 50 --for 60
 now_ms BEGUN
-exits 0 "a bad change" on "$via" lvs-agent apply --confirm-within 8s "$SCRATCH/broken.toml"
+exits 0 "a bad change" on "$via" lvs-agent apply --yes --confirm-within 8s "$SCRATCH/broken.toml"
 sleep 2
 expect "clients fail" not serves_client
 power-off "$leader"

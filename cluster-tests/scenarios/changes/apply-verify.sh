@@ -24,7 +24,7 @@ breaks() {
   expect "all servers are back" wait_until 30 serves
 }
 edited service_port 's/^port = 80/port = 81/'
-breaks service_port "former address and port" 4000
+breaks service_port "former address and port" 4000 --yes
 # The health checks pass, so only the probe through the VIP can notice.
 edited server_port -e 's/^forward = .*/forward = "nat"\nsource_nat = true/' -e 's/^weight = 1/port = 81/' -e 's/^path = .*/&\nport = 80/'
 breaks server_port "fails through its VIP" 10000

@@ -99,9 +99,12 @@ expect_eq "the holder after refusals" "$(holder)" "$first"
 expect_eq "the warnings in json" "$(on d1 lvs-agent plan --json "$nowhere" | jq -r '[.warnings[].warning] | join(" ")')" \
   "no-director-has-interface server-is-no-member"
 
-# Without --strict the file is applied. Every node reports why the VIP is down, and logs it once.
+ended 5 on d1 lvs-agent apply "$nowhere"
+ended 5 on d1 lvs-agent apply "$SCRATCH/answers.toml"
+
+# With --yes the file is applied. Every node reports why the VIP is down, and logs it once.
 mark
-ended 0 on d1 lvs-agent apply "$nowhere"
+ended 0 on d1 lvs-agent apply --yes "$nowhere"
 warned "server http/r3: no cluster member has the address 10.0.0.99,"
 # Worker and guard each report a missing interface, in their own words.
 missing='(no interface eth9|interface eth9 is missing)'

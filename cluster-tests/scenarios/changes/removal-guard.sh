@@ -1,5 +1,5 @@
 #!/bin/bash
-# Commands that take servers away ask or warn as `apply` does, and `rollback` undoes a mistyped
+# Commands that take servers away ask or refuse as `apply` does, and `rollback` undoes a mistyped
 # label. `restart` keeps an agent whose successor could not start. A dead server still expires.
 # lab: -- waits for the minute of `remove_servers_after`
 . "$(dirname "$0")/../lib.sh"
@@ -35,7 +35,8 @@ expect "a client is served" wait_until 10 serves_client
 refused "a label that takes the last working servers" "$EMPTIED" answer n d1 'node label r1 r2 role=wbe'
 refused "their removal" "$EMPTIED" answer n d1 'node remove r1 r2'
 expect_eq "the pool" "$(pool)" "r1 r2 r3"
-expect "a script may do it" show_output on d1 lvs-agent node label r1 r2 role=wbe
+refused "a script" "$EMPTIED" on d1 lvs-agent node label r1 r2 role=wbe
+expect "one that means it may do it" show_output on d1 lvs-agent node label r1 r2 role=wbe --yes
 expect "it is warned" printed "^warning: $EMPTIED"
 expect "the history has it" show_output on d2 lvs-agent history --diff --limit 1
 expect "with the labels" printed 'node r1: label.role "web" -> "wbe"'
@@ -46,7 +47,7 @@ expect "a client is served again" wait_until 10 serves_client
 
 expect "r3 is unreachable" wait_until 20 problem d1 r3
 on d1 lvs-agent node label r3 spare=yes >/dev/null || give_up "r3 gets no label"
-expect "an edit selects only the dead server" show_output on d1 lvs-agent pool set web select.spare=yes
+expect "an edit selects only the dead server" show_output on d1 lvs-agent pool set web select.spare=yes --yes
 expect "it is warned" printed "^warning: $EMPTIED"
 expect "it is rolled back" show_output on d1 lvs-agent rollback
 
@@ -54,12 +55,13 @@ on d1 lvs-agent node label r1 spare=no >/dev/null || give_up "r1 gets no label"
 expect "only r1 is selected" show_output on d1 lvs-agent pool set web select.spare=no
 expect "all are added on trial" show_output on d1 lvs-agent apply --confirm-within 5m "$SCRATCH/pool.toml"
 UNSAFE='service http goes down if'
+expect "r1 has that revision" wait_until 5 have_revision "$(status d1 .cluster.revision)" r1
 refused "leaving as the server that the rollback needs" "$UNSAFE" answer n r1 leave
-expect "that server is drained" show_output on d1 lvs-agent drain r1
+expect "that server is drained" show_output on d1 lvs-agent drain r1 --yes
 expect "it is warned" printed "$UNSAFE"
 expect "so is everyone else" wait_until 10 problem d2 "$UNSAFE"
 expect "a client is served" wait_until 10 serves_client
-expect "the change is rolled back even so" show_output on d1 lvs-agent rollback
+expect "the change is rolled back even so" show_output on d1 lvs-agent rollback --yes
 expect "it is warned" printed "^warning: $EMPTIED"
 expect "r1 is enabled" show_output on d1 lvs-agent enable r1
 expect "the file is applied again" show_output on d1 lvs-agent apply "$SCRATCH/pool.toml"
@@ -80,6 +82,7 @@ expect "r2 is enabled" show_output on d1 lvs-agent enable r2
 director=$(holder) && standby=$(other "$director")
 expect "the standby is withdrawn" show_output on "$standby" lvs-agent withdraw
 expect "the holder knows" wait_until 10 problem "$director" "$standby is withdrawn"
+refused "keeping the VIP to the withdrawn director" "VIP web stops answering" on "$director" lvs-agent vip set web "only=[$standby]"
 refused "leaving as the last able director" "VIP web stops answering" answer n "$director" leave
 
 processes=$(agent-pids "$director")

@@ -45,6 +45,7 @@ applied third
 expect "the client stays on r2 while it drains" served_by r2
 exits 0 rollback on d2 lvs-agent rollback --wait "$good"
 returns
+exits 0 "disabling the removed servers" on d1 lvs-agent disable r2 r3
 expect_eq "the draining servers" "$(on d1 lvs-agent history --json | jq -c .draining)" "[]"
 
 echo "== A server that returns to weight 0"

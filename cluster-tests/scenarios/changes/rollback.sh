@@ -23,11 +23,15 @@ said "service http stops answering.*open connections"
 { cat "$LVS_LAB_CLUSTER" && printf '%s\n' '[[vip]]' 'name = "more"' 'addresses = ["10.0.0.10"]' 'interface = "eth0"'; } >"$SCRATCH/taken.toml"
 exits 1 "a declined apply of the client's address" answer n "$SCRATCH/taken.toml"
 said "10.0.0.10 is in use"
-exits 1 "a declined edit with a wrong interface" on d1 sh -c "echo n | script -qec 'lvs-agent vip add more addresses=10.0.0.101 interface=eht0' /dev/null"
-said "has no eht0"
+exits 1 "a declined edit with that address" on d1 sh -c "echo n | script -qec 'lvs-agent vip add more addresses=10.0.0.10 interface=eth0' /dev/null"
+said "10.0.0.10 is in use"
+exits 5 "apply without a terminal" on d1 lvs-agent apply "$cut"
+said "pass --yes"
+edited moved 's/^port = 80$/port = 8080/'
+for command in plan apply; do exits 5 "$command --strict of another port" on d1 lvs-agent $command --strict "$SCRATCH/moved.toml"; done
 expect "nothing has changed" has_lab_file d1
 
-exits 0 "apply without a terminal" on d2 env SUDO_USER=ann lvs-agent apply -m "tidy up" "$cut"
+exits 0 "apply --yes" on d2 env SUDO_USER=ann lvs-agent apply --yes -m "tidy up" "$cut"
 said "warning: service http stops answering.*open connections"
 expect "the service is down" wait_until 2 not serves_client
 # Each node answers from its own copy of the history.

@@ -45,9 +45,9 @@ expect_eq "the revision after refusals" "$(revision)" "$last"
 expect "a VIP group is added" show_output on d1 lvs-agent vip add second addresses=10.0.0.101 interface=eth0
 expect "and changed" show_output on d2 lvs-agent vip set second 'prefer=[d2,d1]'
 expect "it answers" wait_until 10 on c arping -q -c 1 -w 1 -I eth0 10.0.0.101
-expect "and is removed" show_output on d1 lvs-agent vip remove second
+expect "and is removed" show_output on d1 lvs-agent vip remove second --yes
 expect "a server is renamed" show_output on d1 lvs-agent server set http/r3 name=third
-expect "the spare service is removed" show_output on d1 lvs-agent service remove spare
+expect "the spare service is removed" show_output on d1 lvs-agent service remove spare --yes
 expect "and is gone from the kernel" wait_until 5 not eval "on d2 ipvsadm -Ln | grep -q :9000"
 
 refused "a list with an unknown server" "r9" on d1 lvs-agent drain r1 r9

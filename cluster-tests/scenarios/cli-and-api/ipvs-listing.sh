@@ -35,7 +35,7 @@ requests_pass() { local _ && for _ in $(seq "$1"); do on c curl -s -m 2 "http://
 first=$(holder)
 second=$(other "$first")
 sed 's/^scheduler = .*/&\nvip_probe = false/' "$LVS_LAB_CLUSTER" >"$SCRATCH/unprobed.toml"
-show_output on d1 lvs-agent apply "$SCRATCH/unprobed.toml" || give_up "VIP probes would be counted too"
+show_output on d1 lvs-agent apply --prune "$SCRATCH/unprobed.toml" || give_up "VIP probes would be counted too"
 sleep 3
 expect "counters are zeroed on all directors" show_output on d1 lvs-agent ipvs zero --all
 expect "three requests are answered" requests_pass 3
@@ -99,7 +99,7 @@ expect "the counters have indeed stopped" are_counted 0 2
 # Convert the table to a cluster file and apply it.
 restored() { on d1 lvs-agent ipvs restore - <"$RULES" >"$SCRATCH/cluster.toml"; }
 expect "a saved table becomes a cluster file" restored
-expect "the file is applied" show_output on d1 lvs-agent apply "$SCRATCH/cluster.toml"
+expect "the file is applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/cluster.toml"
 expect "and gives the director the same table" wait_until 10 has_table d1
 again() { on d1 lvs-agent ipvs save | diff "$RULES" - >&2; }
 expect "ipvs save prints the same table" again

@@ -28,11 +28,11 @@ moved() { # NAME CMD…
   expect "$1: $to holds the VIP" holds "$to"
   expect_eq "$1: services on $from" "$(on "$from" ipvsadm -Sn | grep -c '^-A.*:80\|^-A -f')" 0
 }
-file | show_output on d1 lvs-agent apply -
+file | show_output on d1 lvs-agent apply --prune -
 moved switchover 'show_output on d1 lvs-agent switchover web'
 moved stop 'stop-agent $from'
 start-agent "$from"
-{ file && echo '[ipvs.sync]'; } | show_output on d1 lvs-agent apply -
+{ file && echo '[ipvs.sync]'; } | show_output on d1 lvs-agent apply --prune -
 moved sync 'show_output on d1 lvs-agent switchover web --wait'
 sleep 6
 expect "the VIP stays" holds "$to"
@@ -40,7 +40,7 @@ expect "the VIP stays" holds "$to"
 # Another service has the standby run sync daemons. Eleven client ports are used twice, so that the
 # holder's new choice of server contradicts the standby's entry. They are below the ephemeral range,
 # where earlier connections are still in TIME_WAIT.
-{ file && service echo "$VIP" 'port = 7\nserver = [{ name = "r1", address = "10.0.0.21" }]' && echo '[ipvs.sync]'; } | show_output on d1 lvs-agent apply -
+{ file && service echo "$VIP" 'port = 7\nserver = [{ name = "r1", address = "10.0.0.21" }]' && echo '[ipvs.sync]'; } | show_output on d1 lvs-agent apply --prune -
 wait_until 30 all_in && sleep 7
 on c sysctl -qw net.ipv4.tcp_max_tw_buckets=0
 reused() { # NAME FIRST_PORT

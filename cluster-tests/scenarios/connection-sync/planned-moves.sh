@@ -27,7 +27,7 @@ file() { # KEYS OF THE GROUP
   service tun6 2001:db8::102 'port = 80\nforward = "tun"'
 }
 all_in() { [ "$(status "$(holder)" '[.services[].servers[].state == "in"] | all')" = true ]; }
-applied() { file "$@" | show_output on d1 lvs-agent apply - && wait_until 30 all_in && sleep 2; }
+applied() { file "$@" | show_output on d1 lvs-agent apply --prune - && wait_until 30 all_in && sleep 2; }
 SERVICES=("$VIP:80" 10.0.0.101:7 10.0.0.102:80 10.0.0.103:80)
 ALL=("${SERVICES[@]}" "[2001:db8::100]:80" "[2001:db8::101]:7" "[2001:db8::102]:80")
 applied '' 10.0.0.10{0..4} 2001:db8::10{0..2} || give_up "the services do not come up"

@@ -12,7 +12,7 @@ for host in c d1 d2; do add_v6_address $host; done
 expect "the cluster serves" wait_until 20 serves
 active=$(holder) standby=$(other "$(holder)")
 on "$active" nft list ruleset >"$SCRATCH/old.nft"
-on d1 lvs-agent apply "$SCRATCH/rules.toml" >/dev/null || give_up "the configuration is not applied"
+on d1 lvs-agent apply --prune "$SCRATCH/rules.toml" >/dev/null || give_up "the configuration is not applied"
 six_is_on() { ip -n "$1" -o addr show dev eth0 | grep -q " $V6/"; }
 holds_six() { six_is_on "$active"; }
 wait_until 10 eval 'six_is_on d1 || six_is_on d2' && sleep 3

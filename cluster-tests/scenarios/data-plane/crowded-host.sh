@@ -30,7 +30,7 @@ on "$ACTIVE" ip link add late type dummy
   on "$ACTIVE" lvs-agent export
   printf '%s\n' '[[vip]]' 'name = "late"' 'addresses = ["192.0.2.10"]' 'interface = "late"'
 } >"$SCRATCH/late.toml"
-show_output on "$ACTIVE" lvs-agent apply "$SCRATCH/late.toml"
+show_output on "$ACTIVE" lvs-agent apply --prune "$SCRATCH/late.toml"
 expect "a new group finds its link" wait_until 15 has late 192.0.2.10
 
 stop-agent "$ACTIVE"

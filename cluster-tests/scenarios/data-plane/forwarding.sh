@@ -34,7 +34,7 @@ forwarded() {
       [[ $1 = nat* ]] && printf 'port = 80\n'
     done
   } >"$SCRATCH/$1.toml"
-  show_output on d1 lvs-agent apply "$SCRATCH/$1.toml" || return
+  show_output on d1 lvs-agent apply --prune "$SCRATCH/$1.toml" || return
   # Until every node has applied it, packets may still use the old method or reach an unprepared
   # server.
   in_every_kernel() { [ "$(status d1 '.cluster.revision as $new | [.nodes[].revision == $new] | all')" = true ]; }
@@ -85,7 +85,7 @@ expect "nat from the director's address: real servers need no route" not has_way
   printf '[[service]]\nname = "http"\nvip = "web"\nport = "all"\nforward = "nat"\npersistence = {}\n'
   printf '[[service.server]]\nname = "r1"\naddress = "10.0.0.21"\n'
 } >"$SCRATCH/nat-all.toml"
-expect "nat of all ports is applied" show_output on d1 lvs-agent apply "$SCRATCH/nat-all.toml"
+expect "nat of all ports is applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/nat-all.toml"
 answers_at_80() { [ "$(status d1 '.services[0].servers[0].state')" = in ] && on c curl -sf -m 0.3 -o /dev/null "http://$VIP/"; }
 expect "nat of all ports: the client is answered" wait_until 15 answers_at_80
 expect_eq "nat of all ports: the long ranges, which leave out the ports of r1's agent" \
@@ -114,7 +114,7 @@ expect_eq "dr: clients send segments of a whole packet" "$(segments)" " mss:1448
   printf '[[service]]\nname = "http"\nvip = "web"\nport = [7, "79-81"]\nscheduler = "rr"\n'
   for n in 1 2 3; do printf '[[service.server]]\nname = "r%d"\naddress = "10.0.0.2%d"\n' $n $n; done
 } >"$SCRATCH/ranges.toml"
-expect "ranges are applied" show_output on d1 lvs-agent apply "$SCRATCH/ranges.toml"
+expect "ranges are applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/ranges.toml"
 answered_on_each() { for n in 100 101 103; do on c curl -sf -m 0.3 -o /dev/null "http://10.0.0.$n/" || return; done; }
 expect "a port inside a range is answered on the first, a middle and the last address" wait_until 15 answered_on_each
 expect "another port of the list answers, too" echoed 7

@@ -36,7 +36,7 @@ since() { tail -n +$((MARK[$LVS_LAB_LOG/$1.agent.log] + 1)) "$LVS_LAB_LOG/$1.age
 expect_eq "lines that log it as drift" "$(since "$director" "restored a VIP that another program removed.* places=\"?$VIP on eth0\"? drifted=true")" 1
 expect_eq "lines of a VIP that moves" "$(since d1 'VIP (acquired|released)') $(since d2 'VIP (acquired|released)')" "0 0"
 expect_eq "the foreign service" "$(on "$director" ipvsadm -Sn | grep 10.0.0.99)" "$foreign"
-on d1 lvs-agent apply "$LVS_LAB_CLUSTER"
+on d1 lvs-agent apply --prune "$LVS_LAB_CLUSTER"
 sleep 2
 expect_eq "the foreign service after apply" "$(on "$director" ipvsadm -Sn | grep 10.0.0.99)" "$foreign"
 
@@ -47,7 +47,7 @@ expect_eq "the foreign service after apply" "$(on "$director" ipvsadm -Sn | grep
   printf '\n[[service]]\nname = "many"\nvip = "web"\nport = "2000-2199"\nscheduler = "sh"\n'
   for n in 1 2 3; do printf '[[service.server]]\nname = "r%d"\naddress = "10.0.0.2%d"\n' $n $n; done
 } >"$SCRATCH/many.toml"
-expect "a service of 200 ports is applied" show_output on d1 lvs-agent apply "$SCRATCH/many.toml"
+expect "a service of 200 ports is applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/many.toml"
 # Debian's User-Mode Linux kernel omits some entries from /proc/net/ip_vs.
 has_many() { [ "$(on "$director" ipvsadm -Sn | grep -c ' -r ')" -ge 600 ]; }
 expect "$director has it" wait_until 10 has_many
@@ -75,7 +75,7 @@ chosen() { on "$1" sh -c 'sysctl -n net.ipv4.vs.sloppy_tcp && ipvsadm -L --timeo
 is_chosen() { [ "$(chosen "$1")" = "1 1200 " ]; }
 before=$(chosen "$standby")
 { cat "$LVS_LAB_CLUSTER" && printf '\n[ipvs]\ntcp_timeout = "1200s"\n\n  [ipvs.sysctl]\n  no_such_name = 1\n  sloppy_tcp = 1\n  sloppy_sctp = 1\n\n  [ipvs.node.%s.sysctl]\n  sloppy_sctp = 0\n' "$standby"; } >"$SCRATCH/chosen.toml"
-expect "a sysctl and a timeout are chosen" show_output on d1 lvs-agent apply "$SCRATCH/chosen.toml"
+expect "a sysctl and a timeout are chosen" show_output on d1 lvs-agent apply --prune "$SCRATCH/chosen.toml"
 expect "apply warns of a name that the kernels lack" grep -qF "d1, d2 has no sysctl net.ipv4.vs.no_such_name" "$SCRATCH/last-output"
 expect "both directors have them" wait_until 5 both is_chosen
 has_applied() { [ "$(status d1 ".cluster.revision as \$now | any(.nodes[]; .name == \"$1\" and .revision == \$now)")" = true ]; }

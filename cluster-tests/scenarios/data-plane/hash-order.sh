@@ -35,7 +35,7 @@ disorder d1
 expect "a hand edit of the order is restored" wait_until 3 ordered d1
 
 # mh remembers the former weight of a drained server, which a rebooted director never saw.
-schedule mh 'scheduler_flags = ["mh-fallback"]'
+schedule mh
 show_output on d1 lvs-agent drain r2 && sleep 1
 first=$(mapping "http://$VIP/")
 disorder "$(holder)"

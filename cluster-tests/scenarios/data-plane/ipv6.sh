@@ -23,7 +23,7 @@ answers_to_client() { for _ in 1 2 3 4 5 6; do on c curl -sf -m 0.3 -o /dev/null
 
 file 'forward = "dr"' >"$SCRATCH/dr.toml"
 expect "the cluster serves at first" wait_until 20 serves
-expect "a file with both families is applied" show_output on d1 lvs-agent apply "$SCRATCH/dr.toml"
+expect "a file with both families is applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/dr.toml"
 expect "six servers are in rotation" wait_until 15 in_pool 6
 expect "both VIPs serve" wait_until 10 answers_both
 expect_eq "problems of the holder" "$(status "$(holder)" '.problems[]')" ""
@@ -81,7 +81,7 @@ expect_eq "the client's neighbour then" "$(neighbour)" "$(mac "$victim")"
 # old configuration would also serve.
 by() {
   file "$2" >"$SCRATCH/$1.toml"
-  expect "$1 is applied" show_output on d1 lvs-agent apply "$SCRATCH/$1.toml"
+  expect "$1 is applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/$1.toml"
   forwards() { [ "$(on "$(holder)" ipvsadm -Ln | awk -v method="$3" '$1 == "->" && $3 == method' | wc -l)" -ge 6 ] && in_pool 6; }
   expect "$1: the holder forwards to six servers like that" wait_until 15 forwards "$@"
   expect "$1: both VIPs serve" wait_until 15 answers_both
@@ -93,7 +93,7 @@ by nat-from-director 'forward = "nat"\nsource_nat = true' Masq
 # Without quorum, a director probes by neighbour discovery before it takes a VIP. No director takes
 # it while the client has it.
 printf '[[vip]]\nname = "web"\naddresses = ["%s"]\ninterface = "eth0"\n' $V6 >"$SCRATCH/alone.toml"
-expect "a IPv6 VIP alone is applied" show_output on d1 lvs-agent apply "$SCRATCH/alone.toml"
+expect "a IPv6 VIP alone is applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/alone.toml"
 have_v6() { local host && for host in d1 d2; do ! on $host ip -o addr show dev eth0 | grep -q " $V6/" || printf %s $host; done; }
 one_has_v6() { [[ $(have_v6) =~ ^d.$ ]]; }
 five_vote() { [ "$(status d1 '.cluster.voters | length')" = 5 ]; }

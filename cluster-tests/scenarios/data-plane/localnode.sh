@@ -68,7 +68,7 @@ moves() {
 # by METHOD NAME-IN-KERNEL PORT
 by() {
   file "$1" "$3" >"$SCRATCH/$1.toml"
-  expect "$1 is applied" show_output on d1 lvs-agent apply --wait "$SCRATCH/$1.toml"
+  expect "$1 is applied" show_output on d1 lvs-agent apply --prune --wait "$SCRATCH/$1.toml"
   answered "$1" "$2" "$3"
   moves "$1" "$2" "$3"
   moves "$1, back" "$2" "$3"

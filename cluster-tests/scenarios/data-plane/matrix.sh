@@ -136,7 +136,7 @@ ask_all() {
     each written
   } >"$SCRATCH/$way.toml"
   grep -q '^\[\[service\]\]' "$SCRATCH/$way.toml" || return 0
-  on d1 lvs-agent apply "$SCRATCH/$way.toml" >"$SCRATCH/applied" 2>&1 || { cat "$SCRATCH/applied" && give_up "$way: the services are not applied"; }
+  on d1 lvs-agent apply --prune "$SCRATCH/$way.toml" >"$SCRATCH/applied" 2>&1 || { cat "$SCRATCH/applied" && give_up "$way: the services are not applied"; }
   POLL=0.25 expect "$way: every server of each service is in" wait_until 40 ready
   for server in r1 r2 r3; do
     # shellcheck disable=SC2046

@@ -67,7 +67,7 @@ expect_eq "the IPVS settings of $director" "$(on "$director" sysctl -n net.ipv4.
 } >"$SCRATCH/three.toml"
 for server in r1 r2 r3; do start answer-$server on $server perl "$SCRATCH/answer.pl" $server "udp,$VIP,5300" "udp,$(address $server),5300"; done
 sleep 0.5
-show_output on d1 lvs-agent apply "$SCRATCH/three.toml"
+show_output on d1 lvs-agent apply --prune "$SCRATCH/three.toml"
 expect "every server of three services is in" wait_until 20 all_in 9
 
 # Eject the server that persistence has chosen for the client.

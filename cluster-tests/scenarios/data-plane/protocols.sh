@@ -51,7 +51,7 @@ written() { # PROTOCOL WAY FAMILY KIND PORT
   service within-ipv6 "$VIP" rr && printf 'port = 8001\nforward = "tun"\ntunnel = "gre"\n' && server 1 6 && server 2 6 && server 3 6
 } >"$SCRATCH/all.toml"
 expect "the cluster serves at first" wait_until 20 serves
-show_output on d1 lvs-agent apply --wait "$SCRATCH/all.toml" || give_up "39 services are not applied"
+show_output on d1 lvs-agent apply --prune --wait "$SCRATCH/all.toml" || give_up "39 services are not applied"
 expect "every server of each is in" wait_until 30 all_in 117
 
 # Servers listen on the VIP, or on their own address with NAT.

@@ -104,7 +104,7 @@ sleep 0.3
 expect_eq "of which stay established once closed" "$(established)" 0
 
 echo "== NAT"
-{ rules && service nat 'port = 8080' 'forward = "nat"' "addresses = [\"$VIP\"]" && server r3 'port = 80'; } | on d1 lvs-agent apply - >/dev/null
+{ rules && service nat 'port = 8080' 'forward = "nat"' "addresses = [\"$VIP\"]" && server r3 'port = 80'; } | on d1 lvs-agent apply --prune - >/dev/null
 obey d1 "drops the responses of NAT servers"
 expect "NAT serves" wait_until 10 on c curl -sf -m 1 -o /dev/null "http://$VIP:8080/"
 finishes "with conntrack"
@@ -112,7 +112,7 @@ on d1 nft 'table ip containers { chain forward { type filter hook forward priori
 obey d1 "containers forward ip saddr 10.0.0.11/24 tcp sport 80 accept"
 expect "NAT serves past a forward chain that drops" wait_until 10 on c curl -sf -m 1 -o /dev/null "http://$VIP:8080/"
 on d1 nft flush chain ip containers forward
-{ rules && service nat 'port = 8080' 'forward = "nat"' 'source_nat = true' "addresses = [\"$VIP\"]" && server r3 'port = 80'; } | on d1 lvs-agent apply - >/dev/null
+{ rules && service nat 'port = 8080' 'forward = "nat"' 'source_nat = true' "addresses = [\"$VIP\"]" && server r3 'port = 80'; } | on d1 lvs-agent apply --prune - >/dev/null
 obey d1 "containers forward ip saddr 10.0.0.11/24 tcp sport 80 accept"
 expect "so does source NAT" wait_until 10 on c curl -sf -m 1 -o /dev/null "http://$VIP:8080/"
 

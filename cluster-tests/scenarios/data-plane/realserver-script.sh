@@ -32,7 +32,7 @@ for way in dr tun gre gue nat; do
     [ -z "$tunnel" ] || printf 'tunnel = "%s"\n' $tunnel
     printf '[[service.server]]\nname = "r3"\naddress = "10.0.0.23"\nagentless = true\n'
   } >"$SCRATCH/$way.toml"
-  expect "$way: the configuration is applied" show_output on d1 lvs-agent apply "$SCRATCH/$way.toml"
+  expect "$way: the configuration is applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/$way.toml"
   expect "$way: status reports what is missing" not real status
   expect "$way: start" real start
   after=$(machine r3)

@@ -25,7 +25,7 @@ schedule rr
 expect "rr ignores them" wait_until 10 gives "4 r1 4 r2" shares
 schedule fo
 expect "fo uses the heaviest server" gives r1 fetch
-schedule 'mh scheduler_flags=mh-fallback'
+schedule mh
 expect "mh gives each client one server" clients_stick
 on d1 lvs-agent drain web1
 expect "its fallback avoids a drained server" wait_until 5 gives "r2 r2 r2 r2" servers_by_client

@@ -48,7 +48,7 @@ servers() {
   printf '[ipvs]\ntcp_fin_timeout = "5s"\n'
 } >"$SCRATCH/all.toml"
 expect "the cluster serves at first" wait_until 20 serves
-expect "141 services are applied" show_output on d1 lvs-agent apply "$SCRATCH/all.toml"
+expect "141 services are applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/all.toml"
 expect "every server of each is in" wait_until 30 all_in 423
 
 for server in r1 r2 r3; do

@@ -34,7 +34,7 @@ by() {
     printf '[[service]]\nname = "test"\nvip = "test"\naddresses = ["%s"]\nport = %d\nscheduler = "rr"\nforward = "%s"\n' $TEST_VIP $PORT "$1"
     printf '[[service.server]]\nname = "r1"\naddress = "%s"\n' $SERVER
   } >"$SCRATCH/$1.toml"
-  expect "$1 is applied" show_output on d1 lvs-agent apply "$SCRATCH/$1.toml"
+  expect "$1 is applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/$1.toml"
   expect "$1: the kernel forwards to the server like that" wait_until 15 forwards "$2"
   expect "$1: what the client sends arrives" wait_until 5 arrives
   arrives && PASSED=$((PASSED + 1))

@@ -77,7 +77,7 @@ serves_by() {
   machine r2 >"$SCRATCH/before"
   show_output on r2 lvs-agent join 10.0.0.11 --token "$(token d1)" || give_up "$1: r2 does not join"
   file "${@:2}" >"$SCRATCH/$1.toml"
-  expect "$1 is applied" show_output on d1 lvs-agent apply "$SCRATCH/$1.toml"
+  expect "$1 is applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/$1.toml"
   expect "$1: every node's kernel has it" wait_until 20 in_every_kernel
   expect "$1: r2 serves both VIPs" wait_until 20 in_service
 
@@ -136,7 +136,7 @@ wait_until 10 answers r2 || give_up "the agent of r2 does not answer"
 show_output on r2 lvs-agent join 10.0.0.11 --token "$(token d1)" || give_up "r2 does not join without modules"
 named() { on d1 lvs-agent plan "$SCRATCH/gre.toml" 2>&1 | grep -q "needs the kernel module ip_gre, which r2 cannot load; install the kernel modules"; }
 expect "modules missing: plan names the one that gre needs, and r2" wait_until 10 named
-expect "modules missing: gre is applied" show_output on d1 lvs-agent apply "$SCRATCH/gre.toml"
+expect "modules missing: gre is applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/gre.toml"
 expect "modules missing: every node's kernel has it" wait_until 20 in_every_kernel
 expect "modules missing: r2 serves both VIPs" wait_until 20 in_service
 goes_on "modules missing" 1

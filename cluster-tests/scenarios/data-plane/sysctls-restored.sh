@@ -73,7 +73,7 @@ on d1 ip link add late type dummy
 stop-agent d1 --signal KILL && start-agent d1
 expect "d1 is back" wait_until 30 sees_reachable d2 d1
 for host in r2 d2; do expect "$host leaves" show_output on $host lvs-agent leave --yes; done
-for host in r1 d1; do expect "$host withdraws" show_output on $host lvs-agent withdraw; done
+for host in r1 d1; do expect "$host withdraws" show_output on $host lvs-agent withdraw --yes; done
 expect_eq "forwarding on an interface that came meanwhile" "$(on d1 sysctl -n net.ipv{4,6}.conf.late.forwarding | xargs)" "0 0"
 on d1 ip link del late
 unchanged "after withdraw and leave" boot

@@ -33,7 +33,7 @@ form-cluster --hosts d1,r1 "$SCRATCH/none.toml" || give_up "no cluster of a dire
 # kernels.
 begin_anew() {
   local host
-  on d1 lvs-agent apply "$SCRATCH/none.toml" >/dev/null || give_up "the services are not removed"
+  on d1 lvs-agent apply --prune "$SCRATCH/none.toml" >/dev/null || give_up "the services are not removed"
   for host in c d1; do
     if ! power-off $host || ! power-on $host; then give_up "$host has no fresh kernel"; fi
   done
@@ -56,7 +56,7 @@ for table in 100x20 1000x10 ${LVS_LONG:+44000x1}; do
     begin_anew
     changed=$(changes)
     now_ms begun
-    on d1 lvs-agent apply "$SCRATCH/table.toml" >/dev/null || give_up "$table is not applied"
+    on d1 lvs-agent apply --prune "$SCRATCH/table.toml" >/dev/null || give_up "$table is not applied"
     now_ms returned
     sleep 1
     POLL=2 wait_until 120 is_full || give_up "$table: the director has not all of it, or something else"

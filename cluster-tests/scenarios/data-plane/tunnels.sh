@@ -19,7 +19,7 @@ by() {
     printf '[service.check]\ntype = "http"\ninterval = "500ms"\n'
     for n in 1 2 3; do printf '[[service.server]]\nname = "r%d"\naddress = "%s%d"\nnode = "r%d"\n' $n "$2" $n $n; done
   } >"$SCRATCH/$1.toml"
-  expect "$1 is applied" show_output on d1 lvs-agent apply "$SCRATCH/$1.toml"
+  expect "$1 is applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/$1.toml"
   in_every_kernel() { [ "$(status d1 '.cluster.revision as $new | [.nodes[].revision == $new] | all')" = true ]; }
   expect "$1: every node's kernel has it" wait_until 15 in_every_kernel
   all_in() { [ "$(status d1 '[.services[0].servers[] | select(.state == "in")] | length')" = 3 ]; }
@@ -45,10 +45,10 @@ by gre-with-checksums 10.0.0.2 lvs-gre- 'tunnel = "gre"\ntunnel_checksum = "full
 # The kernel's own device is set down afterwards, unless another program has begun to use it.
 is_up() { on "$1" ip -o link show up | grep -q tunl0; }
 sed '/^tunnel/d' "$SCRATCH/gre-with-checksums.toml" >"$SCRATCH/ipip.toml"
-on d1 lvs-agent apply --wait "$SCRATCH/ipip.toml" >/dev/null
+on d1 lvs-agent apply --prune --wait "$SCRATCH/ipip.toml" >/dev/null
 expect "IPIP uses tunl0" is_up r3
 on r2 ip addr add 172.20.2.1/32 dev tunl0
-on d1 lvs-agent apply --wait "$SCRATCH/gre-with-checksums.toml" >/dev/null
+on d1 lvs-agent apply --prune --wait "$SCRATCH/gre-with-checksums.toml" >/dev/null
 expect "an unused tunl0 goes down" not is_up r3
 expect "one with an address stays up" is_up r2
 

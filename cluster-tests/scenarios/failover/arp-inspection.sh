@@ -65,7 +65,7 @@ fail_over fallback 1500
 on r1 nft delete table ip cut
 settle
 
-{ group web "$VIP" && vrrp 51 && group second $SECOND && vrrp 52; } | on d1 lvs-agent apply - || give_up "no VRRP"
+{ group web "$VIP" && vrrp 51 && group second $SECOND && vrrp 52; } | on d1 lvs-agent apply --prune - || give_up "no VRRP"
 expect "d1 is MASTER" wait_until 10 has_vips d1 2
 settle
 within_limit vrrp_start
@@ -94,7 +94,7 @@ for host in d1 d2 r1; do
 done
 announced() { [ "$(grep -oE 'who-has (10\.0\.0\.1[12][0-9]) tell \1,' "$SCRATCH/frames" | sort -u | wc -l)" = 20 ]; }
 { group web "$VIP" && vrrp 51 && group second $SECOND && vrrp 52 && group many 10.0.0.110-10.0.0.129; } |
-  on d1 lvs-agent apply - || give_up "no further VIPs"
+  on d1 lvs-agent apply --prune - || give_up "no further VIPs"
 expect "20 more VIPs are announced" wait_until 5 announced
 within_limit many_vips
 end frames

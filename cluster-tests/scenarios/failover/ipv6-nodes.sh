@@ -23,7 +23,7 @@ expect "configure on d2, with a seed" configured d2 --roles director --seeds "[$
 expect "configure on r1" configured r1 --roles real-server
 start-agent d1 d2 r1
 for host in d1 d2 r1; do expect "$host answers" wait_until 10 answers $host; done
-token=$(on d1 lvs-agent init --json | jq -r .token.token)
+on d1 lvs-agent init >/dev/null && token=$(token d1 --uses 16 --roles director,real-server,witness)
 stagger d2
 expect "d2 joins by its seed" show_output on d2 lvs-agent join --token "$token"
 stagger r1

@@ -30,7 +30,7 @@ first=$(holder) second=$(other "$(holder)")
 # With its worker stopped, the first guard keeps its VIP and does not learn of the new group.
 worker=$(agent-pids "$first" | sed -n 's/^worker //p')
 kill -STOP "$worker"
-applied() { on "$second" lvs-agent apply "$SCRATCH/rules.toml" >"$SCRATCH/applied" 2>&1; }
+applied() { on "$second" lvs-agent apply --prune "$SCRATCH/rules.toml" >"$SCRATCH/applied" 2>&1; }
 wait_until 8 applied || { cat "$SCRATCH/applied" && give_up "the configuration is not applied"; }
 expect "the other VIP is on $second" wait_until 2 has "$second" "$OTHER"
 kill -CONT "$worker"

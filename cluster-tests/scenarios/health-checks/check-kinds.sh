@@ -18,7 +18,7 @@ kind() {
       printf '[service.check]\ninterval = "500ms"\n%b\n' "${which#*:}"
       for n in 1 2 3; do printf '[[service.server]]\nname = "r%d"\naddress = "10.0.0.2%d"\n' $n $n; done
     } >"$SCRATCH/kind.toml"
-    show_output on d1 lvs-agent apply "$SCRATCH/kind.toml" || return
+    show_output on d1 lvs-agent apply --prune "$SCRATCH/kind.toml" || return
     expect "$1: all servers are ${which%%:*}" wait_until 15 verdicts "${which%%:*}"
   done
   expect "$1: the reason is reported" wait_until 5 explains "$2"
@@ -33,7 +33,7 @@ mkdir -p $WEIGHTS
 echo -1 >$WEIGHTS/all
 kind file "$WEIGHTS/all contains -1" "type = \"file\"\npath = \"$WEIGHTS/{server}\"" "type = \"file\"\npath = \"$WEIGHTS/all\""
 sed -e 's/^interval = .*/interval = "60s"/' -e 's/^scheduler = .*/scheduler = "wrr"/' -e "s|^path = .*|path = \"$WEIGHTS/{server}\"|" "$SCRATCH/kind.toml" >"$SCRATCH/file.toml"
-show_output on d1 lvs-agent apply "$SCRATCH/file.toml"
+show_output on d1 lvs-agent apply --prune "$SCRATCH/file.toml"
 expect "file: all servers are up without files" wait_until 15 verdicts up
 expect "file: and in" wait_until 15 both sends_to_all
 weight() { on "$1" ipvsadm -Ln | awk -v server="$(address r1):80" '$1 == "->" && $2 == server { print $4 }'; }
@@ -68,17 +68,17 @@ pool() { # CHECKS OWN: the service's checks, and r1's override.
 verdicts_are() { [ "$(status d1 '[.services[0].servers[].verdict] | join(" ")')" = "$1" ]; }
 votes_say() { status d1 ".services[0].servers[] | select(.name == \"$1\") | .votes[].reason" | grep -qF -- "$2"; }
 pool '[service.check]\ntype = "http"\nbody = "^nothing like it$"' 'check = { port = 7, body = "^r1$" }' >"$SCRATCH/own.toml"
-show_output on d1 lvs-agent apply "$SCRATCH/own.toml"
+show_output on d1 lvs-agent apply --prune "$SCRATCH/own.toml"
 expect "own check: r1 alone is up" wait_until 15 verdicts_are "up down down"
 pool '[[service.check]]\ntype = "http"\n[[service.check]]\ntype = "tcp"\nport = 9' 'check = { type = "http", port = 7 }' >"$SCRATCH/both.toml"
-show_output on d1 lvs-agent apply "$SCRATCH/both.toml"
+show_output on d1 lvs-agent apply --prune "$SCRATCH/both.toml"
 expect "two checks: the reason names the one that fails" wait_until 15 votes_say r2 'check 2 (tcp): connection refused'
 expect "two checks: one that fails is enough" verdicts_are "up down down"
 show_output on d1 lvs-agent check "$SCRATCH/both.toml" r2
 expect "the command check makes both" grep -qE '^http/r2 +10.0.0.22:80 +passed .*check 1 \(http\)' "$SCRATCH/last-output"
 expect "check names the one that fails" grep -qE "^ +check 2 \(tcp\): connection refused" "$SCRATCH/last-output"
 sed -i 's/^port = 9$/port = 7/' "$SCRATCH/both.toml"
-show_output on d1 lvs-agent apply "$SCRATCH/both.toml"
+show_output on d1 lvs-agent apply --prune "$SCRATCH/both.toml"
 expect "two checks: a server that passes both is up" wait_until 15 verdicts_are "up up up"
 
 # Port 7 is routed only for packets from 10.9.0.0/24 that leave by eth0 with the mark. All others go
@@ -96,7 +96,7 @@ kind way 'timeout after 500 ms in connect' "$OWN_WAY\nmark = 9" "$OWN_WAY"
 for server in r1 r2 r3; do start answer-$server on $server perl "$SCRATCH/answer.pl" $server udp,0.0.0.0,5300; done
 sleep 0.5
 pool '[service.check]\ntype = "udp"\ninterval = "10s"\nsteps = [{ send = "?" }, { expect = "^r[123]" }]' '' | sed 's/^port = 80$/protocol = "udp"\nport = 5300/' >"$SCRATCH/udp.toml"
-show_output on d1 lvs-agent apply "$SCRATCH/udp.toml"
+show_output on d1 lvs-agent apply --prune "$SCRATCH/udp.toml"
 # Wait until the verdicts of the previous check are gone.
 sleep 1
 expect "udp: all servers are up" wait_until 15 verdicts up

@@ -14,7 +14,7 @@ pool() {
     printf '[service.check]\ntype = "tcp"\nport = %s\ninterval = "500ms"\n' "$1"
     for n in $3; do printf '[[service.server]]\nname = "r%d"\naddress = "10.0.0.2%d"\n' "$n" "$n"; done
   } >"$SCRATCH/pool.toml"
-  show_output on d1 lvs-agent apply "$SCRATCH/pool.toml"
+  show_output on d1 lvs-agent apply --yes "$SCRATCH/pool.toml"
 }
 in_pool() { [ "$(on "$(holder)" ipvsadm -Sn | grep -c -- '^-a .* -w [1-9]')" = "$1" ]; }
 # wrong NAME COUNT KEYS: all checks fail under traffic, and COUNT servers stay in rotation.

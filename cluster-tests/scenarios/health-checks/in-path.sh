@@ -69,7 +69,7 @@ found "no VIP" r1 lacks_vip has_vip "no response on $VIP:80 by direct routing"
 sed 's/^/    | /' "$SCRATCH/explained"
 found "firewall" r2 drops drops_nothing "no response on $VIP:80 by direct routing"
 
-show_output on d1 lvs-agent apply "$SCRATCH/others.toml"
+show_output on d1 lvs-agent apply --prune "$SCRATCH/others.toml"
 ALL=6
 expect "all UDP and IPv6 servers are in rotation" wait_until 10 all_in
 sleep 2
@@ -78,7 +78,7 @@ PLACE=("$V6/128" dev lo) OWN="http://[2001:db8::2N]/"
 found "no VIP of IPv6" r2 lacks_vip has_vip "no response on [$V6]:80 by direct routing"
 
 for server in r1 r2 r3; do real $server dr stop && real $server "${TUNNEL[$server]}" start; done
-show_output on d1 lvs-agent apply "$SCRATCH/tun.toml"
+show_output on d1 lvs-agent apply --prune "$SCRATCH/tun.toml"
 ALL=3 PLACE=("$VIP/32" dev tunl0) OWN=http://10.0.0.2N/
 sleep 2
 expect "all tunnelled servers are in rotation" all_in
@@ -91,7 +91,7 @@ found "no VIP behind a GRE tunnel" r2 lacks_vip has_vip "no response on $VIP:80 
 # warns.
 rules http 'forward = "nat"' >"$SCRATCH/nat.toml"
 lvs-agent realserver-script --os linux --vip "$VIP" --forward nat >"$SCRATCH/nat"
-show_output on d1 lvs-agent apply "$SCRATCH/nat.toml"
+show_output on d1 lvs-agent apply --prune "$SCRATCH/nat.toml"
 for server in r1 r2 r3; do real $server "${TUNNEL[$server]}" stop; done
 for server in r1 r2; do real $server nat start; done
 names_r3() { problem "$(other "$(holder)")" "^service http fails for clients on other networks: responses from r3 do not return"; }
@@ -104,6 +104,6 @@ down=$(on d1 lvs-agent events --json --kind server-down | jq -r .subject | tr '\
 expect_eq "those that were ever out" "$down" "http/r1 http/r2 dns/r1 six/r2 tunnels/r3 tunnels/r1 tunnels/r2 "
 
 # The path probe can be turned off.
-show_output on d1 lvs-agent apply "$SCRATCH/off.toml"
+show_output on d1 lvs-agent apply --prune "$SCRATCH/off.toml"
 sleep 3
 expect "without in_path only the check counts, although no server has the VIP" all_in

@@ -19,7 +19,7 @@ for host in d1 d2 r2 r3; do on $host ip route add 10.1.0.0/16 via 10.0.0.21; don
 } >"$SCRATCH/silent.toml"
 lvs-agent realserver-script --os linux --vip "$VIP" >"$SCRATCH/lvs_real"
 stop-agent r2 && on r2 sh "$SCRATCH/lvs_real" start >/dev/null
-on d1 lvs-agent apply "$SCRATCH/silent.toml" >"$SCRATCH/last-output" 2>&1 || { cat "$SCRATCH/last-output" && give_up "it is not applied"; }
+on d1 lvs-agent apply --prune "$SCRATCH/silent.toml" >"$SCRATCH/last-output" 2>&1 || { cat "$SCRATCH/last-output" && give_up "it is not applied"; }
 found_down() { [ "$(status d1 '[.services[] | select(.name == "silent").servers[] | select(.verdict == "down")] | length')" = $SILENT ]; }
 POLL=1 expect "all unresponsive servers are down" wait_until 60 found_down
 # syn_sent HOST: counts connections in SYN_SENT.

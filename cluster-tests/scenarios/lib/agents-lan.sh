@@ -29,7 +29,7 @@ agents_lan() {
     printf '[[service]]\nname = "web"\nvip = "web"\nport = 80\nscheduler = "rr"\n  [service.check]\n  type = "tcp"\n  interval = "200ms"\n'
     for host in r4 r5 r6; do printf '  [[service.server]]\n  name = "%s"\n  address = "%s"\n  agentless = true\n' $host "$(address $host)"; done
   } >"$SCRATCH/agents-lan.toml"
-  show_output on d1 lvs-agent apply "$SCRATCH/agents-lan.toml" || return 1
+  show_output on d1 lvs-agent apply --prune "$SCRATCH/agents-lan.toml" || return 1
   wait_until 30 held && wait_until 30 both sends_to r4 && five_voters && wait_until 30 five_vote && wait_until 10 three_answers
 }
 three_answers() { local n && for n in 1 2 3; do on c curl -sf -m 0.5 -o /dev/null "http://$VIP/" || return 1; done; }

@@ -79,7 +79,7 @@ stop_bird() { birdc -s "$SCRATCH/$1.ctl" down >/dev/null; }
 # join_node HOST, and bgp_cluster DIRECTOR…: a cluster of these directors, with their routing
 # daemons, and the servers.
 join_node() { start-agent "$1" && wait_until 10 on "$1" lvs-agent join 10.0.0.11 --token "$TOKEN" >/dev/null 2>&1; }
-init_cluster() { TOKEN=$(on d1 lvs-agent init --json 2>/dev/null | jq -r .token.token) && [ -n "$TOKEN" ]; }
+init_cluster() { on d1 lvs-agent init >/dev/null 2>&1 && TOKEN=$(token d1 --uses 16 --roles director,real-server,witness) && [ -n "$TOKEN" ]; }
 bgp_cluster() {
   local host
   for host in "$@"; do start_daemon "$host" || give_up "the routing daemon does not start on $host"; done

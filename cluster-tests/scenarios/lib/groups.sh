@@ -33,6 +33,6 @@ five_vote() { [ "$(status d2 '[([.nodes[] | select(.reachable)] | length), (.clu
 # apply_groups N: applies N groups and waits until all are held.
 apply_groups() {
   groups "$1" >"$SCRATCH/groups.toml"
-  on d1 lvs-agent apply "$SCRATCH/groups.toml" >"$SCRATCH/applied" 2>&1 || { cat "$SCRATCH/applied" && give_up "$1 groups are not applied"; }
+  on d1 lvs-agent apply --prune "$SCRATCH/groups.toml" >"$SCRATCH/applied" 2>&1 || { cat "$SCRATCH/applied" && give_up "$1 groups are not applied"; }
   POLL=0.5 wait_until 30 all_held "$1" "${DIRECTORS[@]}" || give_up "not all of $1 groups are held: $(held_by "${DIRECTORS[@]}" | wc -l) addresses"
 }

@@ -10,7 +10,7 @@ example() {
     sed 's/lb\([12]\)/d\1/g'
 }
 # apply_services: applies the lab's VIP group with the services on standard input.
-apply_services() { { vips_alone && cat; } | show_output on d1 lvs-agent apply --wait - || give_up "the example is not applied"; }
+apply_services() { { vips_alone && cat; } | show_output on d1 lvs-agent apply --prune --wait - || give_up "the example is not applied"; }
 # gives TEXT CMD…: true if these are the distinct lines of CMD's output.
 gives() { [ "$("${@:2}" 2>/dev/null | sort -u | xargs)" = "$1" ]; }
 # fetch [ADDRESS [OPTION…]]: prints the responses to eight requests of the client. Their ports are

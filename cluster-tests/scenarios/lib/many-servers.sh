@@ -35,7 +35,7 @@ apply_services() {
       cat "$SCRATCH/servers"
     done
   } >"$SCRATCH/rules.toml"
-  on d1 lvs-agent apply "$SCRATCH/rules.toml" >"$SCRATCH/last-output" 2>&1 || { cat "$SCRATCH/last-output" && give_up "the services are not applied"; }
+  on d1 lvs-agent apply --prune "$SCRATCH/rules.toml" >"$SCRATCH/last-output" 2>&1 || { cat "$SCRATCH/last-output" && give_up "the services are not applied"; }
 }
 SERVICES=1
 # all_in DIRECTOR: true if its kernel has all servers in every service.

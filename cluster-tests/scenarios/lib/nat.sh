@@ -22,7 +22,7 @@ nat_service() {
 }
 all_in() { [ "$(status "${1:-d1}" '.cluster.revision as $new | all(.nodes[]; .revision == $new) and all(.services[].servers[]; .state == "in")')" = true ]; }
 # nat_applied FILE: every node has the rules, and every server is in.
-nat_applied() { show_output on d1 lvs-agent apply "$1" && wait_until 20 all_in && sleep 1; }
+nat_applied() { show_output on d1 lvs-agent apply --prune "$1" && wait_until 20 all_in && sleep 1; }
 
 # failures NAMESPACE URL: of 12 requests, which reach each server four times.
 failures() { value failed "$(ip netns exec "$1" probe http "$2" --every 20 --for 0.24 --timeout 500)"; }

@@ -16,7 +16,7 @@ configure_node() {
 
 form_packaged_cluster() {
   local host token
-  token=$(debian d1 lvs-agent init --json | jq -r .token.token)
+  debian d1 lvs-agent init >/dev/null && token=$(debian d1 lvs-agent token create --json --uses 16 --roles director,real-server,witness | jq -r .token)
   for host in d2 r1; do stagger $host && show_output debian $host lvs-agent join 10.0.0.11 --token "$token" || give_up "$host does not join"; done
   sed '/^name = "r2"/,$d' "$LVS_LAB_CLUSTER" | sed '$d' | show_output debian d1 lvs-agent apply - || give_up "the configuration is refused"
   expect "the cluster serves" wait_until 30 in_service

@@ -18,7 +18,7 @@ server6() { printf '[[service.server]]\nname = "%s-v6"\nnode = "%s"\naddress = "
 settled() { [ "$(status d1 '.cluster.revision as $new | all(.nodes[]; .revision == $new) and all(.services[].servers[]; .state == "in")')" = true ]; }
 # applied NAME: applies the file on standard input, and waits until every kernel has it.
 applied() {
-  show_output on d1 lvs-agent apply - || give_up "$1: the file is refused"
+  show_output on d1 lvs-agent apply --prune - || give_up "$1: the file is refused"
   wait_until 20 settled || give_up "$1: not every server is in: $(problems d1)"
   sleep 1
 }

@@ -10,7 +10,7 @@ keepalived_by_hand() {
 keepalived_runs() { [[ $(ps -o stat= -p "$(keepalived_pid "$1" 2>/dev/null)" 2>/dev/null) == [SR]* ]]; }
 # forwarding_state HOST: prints its IPVS table, its addresses, and its routes to 10.2.0.0/16.
 forwarding_state() {
-  on "$1" sh -c 'ipvsadm -Sn | sort; ip -o addr show scope global; ip route show 10.2.0.0/16' |
+  on "$1" sh -c 'ipvsadm -Sn | sort; ip -o addr show scope global; ip route show 10.2.0.0/16' | without_fallback |
     awk '$3 ~ /^inet/ { label = $0; sub(/\\.*/, "", label); n = split(label, words); print "address", $2, $4, ($3 == "inet" ? words[n] : ""); next }
       $1 == "10.2.0.0/16" { print "route", $1, $3; next }
       { print }' | sort

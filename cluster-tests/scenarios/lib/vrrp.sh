@@ -17,7 +17,7 @@ rules() {
   } >"$SCRATCH/cluster.toml"
 }
 # applied WHAT LINE…: applies that file and expects success.
-applied() { rules "${@:2}"; expect "$1 is applied" show_output on d1 lvs-agent apply "$SCRATCH/cluster.toml"; }
+applied() { rules "${@:2}"; expect "$1 is applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/cluster.toml"; }
 
 # has HOST ADDRESS: true if HOST has the address. six_on HOST [ADDRESS]: true if only HOST has it
 # (default: the IPv6 VIP).

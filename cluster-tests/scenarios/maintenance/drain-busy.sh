@@ -53,7 +53,7 @@ expect_le "ms from the last connection's end to that of the drain" $((NOW - BEGU
   printf '\n[[service]]\nname = "dns"\nvip = "web"\nprotocol = "udp"\nport = 5300\n'
   printf '[[service.server]]\nname = "r1"\naddress = "10.0.0.21"\n[ipvs]\nudp_timeout = "3s"\n'
 } >"$SCRATCH/dns.toml"
-show_output on d1 lvs-agent apply "$SCRATCH/dns.toml"
+show_output on d1 lvs-agent apply --prune "$SCRATCH/dns.toml"
 flows() { on "$(holder)" ipvsadm -Ln -u "$VIP:5300" | awk '$2 == "10.0.0.21:5300" { print $6 }'; }
 has_flows() { [ "$(flows)" = "$1" ]; }
 expect "UDP: the server is in rotation" wait_until 10 has_flows 0

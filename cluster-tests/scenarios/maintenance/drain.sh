@@ -66,7 +66,7 @@ show_output on d1 lvs-agent plan --exit-code "$SCRATCH/rr.toml"
 expect_eq "exit status of a plan without changes" $? 0
 expect "r1 stays drained" both weighs r1 0
 expect "r2 stays disabled" both gone r2
-show_output on d1 lvs-agent drain r3
+show_output on d1 lvs-agent drain r3 --yes
 expect "draining the last server causes a warning" grep -q "warning: service http: no server accepts new connections now" "$SCRATCH/last-output"
 expect "the last server is drained" wait_until 2 both weighs r3 0
 

@@ -1,6 +1,6 @@
 #!/bin/bash
-# No strict command takes a service's last server out, even in a race, or undoes someone else's
-# drain. A backup waits for a rotation, or says that it will be outdated.
+# No command takes a service's last server out without consent, even in a race, and no strict one
+# undoes someone else's drain. A backup waits for a rotation, or says that it will be outdated.
 # lab: -- it tries ten commands, four races and a rotation
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/changes.sh"
@@ -37,7 +37,7 @@ for rival in 'd2 disable r2' 'r2 maintenance on' 'd2 server set http/r2 weight=0
 done
 
 echo "== The last server"
-does d1 server set http/r1 weight=0
+does d1 server set http/r1 weight=0 --yes
 does d1 server set http/r1 weight=1
 all_see r1 weight 1
 # r2 judges the command by its own copy of the state.
@@ -48,6 +48,7 @@ for command in 'd1 drain r1' 'd1 disable r1' 'd1 weight r1 0' 'r1 maintenance on
   'd1 node remove r1' 'd1 node set-roles r1 --roles witness' 'd1 server remove http/r1' 'd1 rollback'; do
   read -ra words <<<"$command"
   refused "$command --strict" "$EMPTIED" on "${words[0]}" lvs-agent "${words[@]:1}" --strict --yes
+  [[ $command = *'node remove'* ]] || exits 5 "$command in a script" on "${words[0]}" lvs-agent "${words[@]:1}"
   refused "$command, when declined," "$EMPTIED" answer n "${words[0]}" "${words[*]:1}"
 done
 expect "a client is served" serves_client
@@ -60,10 +61,11 @@ on r3 sh -c 'echo drain >/run/lvs-agent/serving'
 all_see r3 own_weight 0
 refused "draining the other" "$EMPTIED" on d1 lvs-agent drain r1 --strict
 on d1 lvs-agent export | sed '/^ *weight = /d; s/^ *name = "r1"/&\nweight = 0/' >"$SCRATCH/idle.toml"
-does d1 drain r1
+does d1 drain r1 --yes
 said 'new clients will fail'
 does d1 enable r1
-does d1 apply "$SCRATCH/idle.toml"
+exits 5 "apply --prune" on d1 lvs-agent apply --prune "$SCRATCH/idle.toml"
+does d1 apply --yes "$SCRATCH/idle.toml"
 said "^warning: $EMPTIED"
 does d1 apply "$LVS_LAB_CLUSTER"
 for command in plan apply; do refused "$command --strict" "$EMPTIED" on d1 lvs-agent $command --strict "$SCRATCH/idle.toml"; done

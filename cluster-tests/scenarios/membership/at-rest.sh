@@ -138,7 +138,7 @@ join_all "$(token d1 --roles director)" d2
 join_all "$(token d1 --roles real-server --uses 4)" r1 r2 r3 r4
 # A cluster without services needs no IPVS, so this runs on any kernel.
 printf '%s\n' '[[vip]]' 'name = "web"' "addresses = [\"$VIP\"]" 'interface = "eth0"' >"$SCRATCH/vip.toml"
-on d1 lvs-agent apply "$SCRATCH/vip.toml" || give_up "the VIP is not applied"
+on d1 lvs-agent apply --prune "$SCRATCH/vip.toml" || give_up "the VIP is not applied"
 expect "the VIP is held" wait_until 10 held
 expect "all six are reachable and three vote" wait_until 60 settled 6
 has_keepalived keepalived_1s '  advert_int 1'
@@ -157,7 +157,7 @@ expect_le guard_own_memory_kb $((OWN[guard_with_vip] / NODES[guard_with_vip])) 4
 end_keepalived keepalived_1s
 
 # Real servers need no IPVS to configure the VIP, watch their listener and check each other.
-on d1 lvs-agent apply "$LVS_LAB_CLUSTER" >/dev/null 2>&1
+on d1 lvs-agent apply --prune "$LVS_LAB_CLUSTER" >/dev/null 2>&1
 expect "r3 serves the VIP" wait_until 10 vip_on_lo r3
 has_keepalived keepalived_50ms '  version 3' '  advert_int 0.05'
 sleep 8

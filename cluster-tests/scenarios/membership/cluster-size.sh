@@ -19,7 +19,7 @@ apply_pool() {
     sed '/^\[\[service.server\]\]/,$d' "$LVS_LAB_CLUSTER"
     for server in $(seq -f 'r%.0f' "$1"); do printf '[[service.server]]\nname = "%s"\naddress = "%s"\n' "$server" "$(address "$server")"; done
   } >"$SCRATCH/pool.toml"
-  on d1 lvs-agent apply "$SCRATCH/pool.toml" >"$SCRATCH/applied" 2>&1 || { cat "$SCRATCH/applied" && give_up "the pool is not applied"; }
+  on d1 lvs-agent apply --prune "$SCRATCH/pool.toml" >"$SCRATCH/applied" 2>&1 || { cat "$SCRATCH/applied" && give_up "the pool is not applied"; }
 }
 reachable() { [ "$(status d1 '[.nodes[] | select(.reachable)] | length')" = "$1" ]; }
 healthy() { [ "$(status d1 '[.services[0].servers[] | select(.verdict == "up")] | length')" = "$1" ]; }
@@ -135,7 +135,7 @@ start-agent d1 d2
 wait_until 30 both answers && on d1 lvs-agent init >/dev/null 2>&1 || give_up "no cluster"
 on d2 lvs-agent join 10.0.0.11 --token "$(token d1 --roles director)" >/dev/null 2>&1 || give_up "d2 does not join"
 vips_alone >"$SCRATCH/vip.toml"
-on d1 lvs-agent apply "$SCRATCH/vip.toml" >/dev/null || give_up "the VIP is not applied"
+on d1 lvs-agent apply --prune "$SCRATCH/vip.toml" >/dev/null || give_up "the VIP is not applied"
 servers=0
 for size in $SIZES; do
   # shellcheck disable=SC2046

@@ -12,6 +12,6 @@ wait_until 10 answers d2 || give_up "d2 does not answer"
 start joining on d2 lvs-agent join "$(address d1)" --token "$(token d1 --roles director,real-server)"
 is_admitted() { [ "$(status d1 '.nodes | length')" = 2 ]; }
 wait_until 20 is_admitted || give_up "d2 is not admitted"
-expect "d1 leaves" show_output on d1 lvs-agent leave
+expect "d1 leaves" show_output on d1 lvs-agent leave --yes
 expect "d2 has joined" collect joining
 expect "d2 holds the VIP" wait_until 20 holds d2

@@ -13,7 +13,7 @@ comes_back() { on "$1" lvs-agent join "$(address "$2")" --token "$(token "$2" --
 reachable_count_is() { [ "$(status "$1" '[.nodes[] | select(.reachable)] | length')" = "$2" ]; }
 
 expect_eq "the voters" "$(voters d1)" d1
-expect "the founder leaves" on d1 lvs-agent leave
+expect "the founder leaves before d2 is ready" on d1 lvs-agent leave --yes
 expect "d2 decides alone and holds the VIP" wait_until 10 decides_alone d2
 figure founder_left_ms "$WAITED"
 expect "d2 accepts a configuration change" applies d2

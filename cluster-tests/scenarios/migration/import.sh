@@ -8,7 +8,7 @@ fixtures=$(realpath "$(dirname "$0")/../../fixtures/import")
 # Take d2 out of the cluster, so that the agent leaves its table alone.
 show_output on d2 lvs-agent leave --yes || give_up "d2 does not leave"
 
-table() { on "$1" ipvsadm -Sn | sort; }
+table() { on "$1" ipvsadm -Sn | without_fallback | sort; }
 has_saved_table() { table "$1" | cmp -s "$SCRATCH/saved" -; }
 expect_table() {
   expect "$1" wait_until 20 has_saved_table "$2"
@@ -26,7 +26,7 @@ for file in "$SCRATCH"/import/*.conf "$SCRATCH"/import/*.cf; do
   on d1 lvs-agent import $tool "$file" >"$SCRATCH/cluster.toml" 2>"$SCRATCH/report"
   expect_eq "$name: the exit code" $? 0
   sed -n '/^Unsupported/,$p' "$SCRATCH/report"
-  on d1 lvs-agent ipvs save --from "$SCRATCH/cluster.toml" | sort >"$SCRATCH/saved"
+  on d1 lvs-agent ipvs save --from "$SCRATCH/cluster.toml" | without_fallback | sort >"$SCRATCH/saved"
   expect "$name: it has servers" grep -q '^-a' "$SCRATCH/saved"
 
   on d2 ipvsadm -C

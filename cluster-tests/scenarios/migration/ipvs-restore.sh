@@ -7,7 +7,7 @@ here=$(realpath "$(dirname "$0")/..")
 # Take d2 out of the cluster, so that the agent leaves its table alone.
 show_output on d2 lvs-agent leave --yes || give_up "d2 does not leave"
 
-table() { on "$1" ipvsadm -Sn | sort; }
+table() { on "$1" ipvsadm -Sn | without_fallback | sort; }
 # by_ipvsadm FILE: loads FILE on d2 with ipvsadm, which does not accept comments. A script's errors
 # are ignored, since it may call programs that the lab lacks.
 by_ipvsadm() {
@@ -32,7 +32,7 @@ for file in "$here"/../fixtures/ipvsadm/* ${LVS_RULE_FILES:-}; do
   name=$(basename "$file")
   expect "$name: ipvsadm takes it" by_ipvsadm "$file"
   if ! restored "$file"; then verdict no "$name: it becomes a cluster file" && continue; fi
-  expect "$name: the file is applied" show_output on d1 lvs-agent apply "$SCRATCH/cluster.toml"
+  expect "$name: the file is applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/cluster.toml"
   expect "$name: and gives the director the table that ipvsadm makes" wait_until 15 is_same
   is_same || table d1 | diff "$SCRATCH/theirs" -
   on d2 lvs-agent ipvs save >"$SCRATCH/in-order"
@@ -55,7 +55,7 @@ expect "and restored by ipvsadm" chained
 } >"$SCRATCH/set.rules"
 expect "time-outs and daemons are restored" restored "$SCRATCH/set.rules"
 expect "nothing is skipped" not test -s "$SCRATCH/passed-over"
-expect "they are applied" show_output on d1 lvs-agent apply "$SCRATCH/cluster.toml"
+expect "they are applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/cluster.toml"
 has_set() {
   on d1 ipvsadm -L --timeout | grep -q ": 1200 120 77$" && [ "$(on d1 ipvsadm -L --daemon | grep -c "mcast=eth0, syncid=7,")" = 2 ]
 }

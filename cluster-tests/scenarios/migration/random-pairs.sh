@@ -45,7 +45,7 @@ take_over() {
       return $status
     fi
     PROGRAM[$host]=agent status=2
-    read -ra command < <(grep -- '--join .* --token' "$OUT/takeover")
+    read -ra command < <(printed_takeover "$OUT/takeover")
   done
   [ -z "${PLANT:-}" ] || on "$1" sh -c "lvs-agent export | sed '$PLANT' >$PAIR/planted.toml && lvs-agent apply $PAIR/planted.toml" >/dev/null
 }

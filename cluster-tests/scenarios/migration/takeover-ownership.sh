@@ -53,7 +53,7 @@ expect_eq "keepalived's routes and rules" "$(of_keepalived d1) $(of_keepalived d
 
 refused "a VIP on another network interface" "would be removed from side" on d1 lvs-agent takeover --dry-run
 show_output on d2 lvs-agent takeover --force || give_up "the BACKUP is not taken over"
-read -ra JOIN < <(grep -- '--join' "$SCRATCH/last-output")
+read -ra JOIN < <(printed_takeover "$SCRATCH/last-output")
 show_output on d1 "${JOIN[@]}" --force || give_up "the MASTER is not taken over"
 expect_eq "the static ones afterwards" "$(of_keepalived d1) $(of_keepalived d2)" "4 4"
 expect_eq "d1's copies of the VIP" "$(copies d1 | awk '{ print $2 }')" vip0
@@ -81,7 +81,7 @@ expect_eq "keepalived's routes and rules after the undo" "$(of_keepalived d1)" 6
 # A package's removal runs this. Before Linux 6.4, keepalived's VIP may still have the agent's mark.
 printf '%s\n' 'roles = ["director"]' 'address = "10.0.0.11"' >"$SCRATCH/agent.toml"
 expect_eq "a withdrawal after the undo changes something" "$(on d1 lvs-agent --config "$SCRATCH/agent.toml" withdraw --json | jq .changed)" false
-expect "d2 withdraws" show_output on d2 lvs-agent withdraw
+expect "d2 withdraws" show_output on d2 lvs-agent withdraw --yes
 expect "d2 leaves" show_output on d2 lvs-agent leave --force --yes
 expect_eq "d2's copy afterwards" "$(copies d2)" "${COPIES[d2]}"
 save_logs() { for host in d1 d2; do on $host cat /var/lib/lvs-agent/agent.log >>"$LVS_LAB_LOG/$host.agent.log"; done; }

@@ -79,7 +79,7 @@ expect "keepalived is BACKUP again" wait_until 10 eval 'keepalived_runs d2 && ho
 sleep 2
 
 show_output on d2 lvs-agent takeover || give_up "the BACKUP is not taken over"
-read -ra JOIN < <(grep -- '--join' "$SCRATCH/last-output")
+read -ra JOIN < <(printed_takeover "$SCRATCH/last-output")
 expect "it names the voter of the two nodes" grep -q "one voter, now d2" "$SCRATCH/last-output"
 expect "it saves no file without d1's priority" on d2 test ! -e $SAVED
 : >$BOARD/calls

@@ -83,7 +83,7 @@ on d2 ipvsadm -e -t "$VIP:80" -r 10.0.0.21 -g -w 1
 expect "the refusal changes nothing" as_before d2
 
 show_output on d2 lvs-agent takeover || give_up "the BACKUP is not taken over: $(on d2 tail /var/lib/lvs-agent/agent.log)"
-read -ra JOIN < <(grep -- '--join' "$SCRATCH/last-output")
+read -ra JOIN < <(printed_takeover "$SCRATCH/last-output")
 expect "keepalived has ended on d2" not keepalived_runs d2
 
 refused "a revoked token" "rolled back" on d1 lvs-agent takeover --join 10.0.0.12 --token "$(

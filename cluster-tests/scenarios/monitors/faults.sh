@@ -13,7 +13,7 @@ rules() {
     printf '%s\n' "$@"
     for n in 1 2 3; do printf '[[service.server]]\nname = "r%d"\naddress = "10.0.0.2%d"\n' $n $n; done
   } >"$SCRATCH/rules.toml"
-  on d1 lvs-agent apply "$SCRATCH/rules.toml" >/dev/null 2>&1 || give_up "the configuration is refused: $*"
+  on d1 lvs-agent apply --prune "$SCRATCH/rules.toml" >/dev/null 2>&1 || give_up "the configuration is refused: $*"
   sleep 2
   settles
 }
@@ -59,7 +59,7 @@ for server in $SERVERS; do crash-web "$server"; done
 planted "all web servers crash"
 for server in $SERVERS; do start-web "$server"; done && settles
 
-for server in $SERVERS; do on d1 lvs-agent disable "$server" >/dev/null 2>&1; done
+for server in $SERVERS; do on d1 lvs-agent disable "$server" --yes >/dev/null 2>&1; done
 planted "all servers are disabled"
 for server in $SERVERS; do on d1 lvs-agent enable "$server" >/dev/null 2>&1; done && settles
 
@@ -128,7 +128,7 @@ each "$DIRECTORS" nft flush chain inet fault prerouting
 planted "the mark rule is gone"
 names "sets the mark 7"
 
-sed -i 's/^mark = 7/mark = 8\nvip_probe = false/' "$SCRATCH/rules.toml" && on d1 lvs-agent apply "$SCRATCH/rules.toml" >/dev/null 2>&1
+sed -i 's/^mark = 7/mark = 8\nvip_probe = false/' "$SCRATCH/rules.toml" && on d1 lvs-agent apply --prune "$SCRATCH/rules.toml" >/dev/null 2>&1
 planted "a mark rule never existed, and nobody probes"
 expect "the missing rule is a condition" wait_until 10 problem r3 'no firewall rule sets the mark 8'
 rules 'port = 80'

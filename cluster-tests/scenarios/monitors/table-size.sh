@@ -14,7 +14,7 @@ is_clear() { [ "$(status d1 "[.conditions[] | select(.code == \"$1\")] | length"
 expect "the cluster serves" wait_until 20 serves
 active=$(holder)
 sed 's/"tcp"/"udp"/' "$LVS_LAB_CLUSTER" >"$SCRATCH/udp.toml"
-on d1 lvs-agent apply "$SCRATCH/udp.toml" >/dev/null || give_up "the configuration is not applied"
+on d1 lvs-agent apply --prune "$SCRATCH/udp.toml" >/dev/null || give_up "the configuration is not applied"
 has_udp() { on "$active" ipvsadm -Sn | grep -q -- '^-a -u'; }
 wait_until 10 has_udp && on c ping -c 1 "$VIP" >/dev/null || give_up "no UDP service"
 flows() { on c probe flows "$VIP:80" --flows "$1" --rounds 0 >/dev/null; }

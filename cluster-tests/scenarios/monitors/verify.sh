@@ -19,7 +19,7 @@ file() {
 }
 in_pool() { [ "$(status "$(holder)" '[.services[0].servers[] | select(.state == "in")] | length')" = "$1" ]; }
 ALSO=", \"$V6\"" file '' '1 2' >"$SCRATCH/dr.toml"
-expect "an agentless server is configured" show_output on d1 lvs-agent apply "$SCRATCH/dr.toml"
+expect "an agentless server is configured" show_output on d1 lvs-agent apply --prune "$SCRATCH/dr.toml"
 expect "all servers are in rotation" wait_until 10 in_pool 3
 expect "nothing is wrong" wait_until 10 show_output on r1 lvs-agent verify
 
@@ -91,14 +91,14 @@ finds "8 a firewall" r2 "does not answer packets for $VIP:80"
 on r2 tc qdisc del dev eth0 clsact
 
 file 'protocol = "udp"\n' '1 2' >"$SCRATCH/udp.toml"
-show_output on d1 lvs-agent apply "$SCRATCH/udp.toml"
+show_output on d1 lvs-agent apply --prune "$SCRATCH/udp.toml"
 expect "all UDP servers are in rotation" wait_until 10 in_pool 3
 on r3 ip addr del "$VIP/32" dev lo
 finds "8 VIP missing on lo, for a service by UDP" r3 "does not answer an echo request to $VIP sent by direct routing"
 on r3 sh "$SCRATCH/real" start
 
 file 'forward = "tun"\n' '1 2' >"$SCRATCH/tun.toml"
-show_output on d1 lvs-agent apply "$SCRATCH/tun.toml"
+show_output on d1 lvs-agent apply --prune "$SCRATCH/tun.toml"
 sleep 2
 on r2 ip link set eth0 mtu 1400
 plan_tells() { on d1 lvs-agent plan "$SCRATCH/tun.toml" 2>&1 | grep -q 'tun.toml:[0-9]*:[0-9]*: warning: server http/r2: large tunnelled packets will be dropped'; }
@@ -108,7 +108,7 @@ on r2 ip link set eth0 mtu 1500
 
 on r3 sh "$SCRATCH/real" stop
 file 'forward = "nat"\n' '1 2' >"$SCRATCH/nat.toml"
-show_output on d1 lvs-agent apply "$SCRATCH/nat.toml"
+show_output on d1 lvs-agent apply --prune "$SCRATCH/nat.toml"
 expect "all NAT servers are in rotation" wait_until 10 in_pool 3
 finds "10 no way back to the director" r3 "do not return through the director"
 on d1 lvs-agent realserver-script --os linux --vip "$VIP" --forward nat >"$SCRATCH/nat"
@@ -118,7 +118,7 @@ expect_eq "return path problems once it exists" "$(ask d1 verify --json | jq -r 
 # A VIP that no director can hold gets no ARP replies, until a misconfigured machine has it.
 NOBODYS=10.0.0.109
 { cat "$SCRATCH/nat.toml" && printf '[[vip]]\nname = "nobodys"\naddresses = ["%s"]\ninterface = "eth0"\nonly = ["d9"]\n' $NOBODYS; } >"$SCRATCH/nobodys.toml"
-expect "a VIP that no director can hold is applied" show_output on d1 lvs-agent apply "$SCRATCH/nobodys.toml"
+expect "a VIP that no director can hold is applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/nobodys.toml"
 expect "it does not answer a ping" not on c ping -c 1 -W 1 $NOBODYS
 expect_eq "problems of an unheld VIP" "$(ask d1 verify --json | jq -r --arg vip $NOBODYS '.problems[].what | select(contains($vip))')" ""
 on r3 ip addr add $NOBODYS/32 dev lo

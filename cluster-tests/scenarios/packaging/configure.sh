@@ -50,9 +50,9 @@ words "wrote $file"
 words "lvs-agent.service is enabled and was started"
 expect "the service runs" active d1
 expect_eq "it is enabled" "$(property d1 UnitFileState)" enabled
-expect_eq "owner and mode of the file" "$(on d1 stat -c '%U %a' $file)" "root 644"
+expect_eq "owner and mode of the file" "$(on d1 stat -c '%U %a' $file)" "root 600"
 founded=$(d1 init --json) || give_up "init fails right after configure"
-token=$(jq -r .token.token <<<"$founded")
+token=$(jq -r .real_server_token.token <<<"$founded")
 
 # d2: no systemd, no default route, one address, and a VIP on lo.
 on d2 ip addr add "$VIP/32" dev lo
@@ -88,9 +88,9 @@ on r3 ip addr add 10.0.0.23/24 dev eth0
 start-agent d2 r1 r2 r3
 for host in d2 r1 r2 r3; do
   expect "$host answers" wait_until 10 answers "$host"
-  seed=10.0.0.11
-  [ $host != d2 ] || seed=
-  expect "$host joins" show_output on $host lvs-agent join $seed --token "$token"
+  seed=10.0.0.11 own=$token
+  [ $host != d2 ] || seed='' own=$(jq -r .token.token <<<"$founded")
+  expect "$host joins" show_output on $host lvs-agent join $seed --token "$own"
 done
 d1 apply - <"$LVS_LAB_CLUSTER" || give_up "apply fails"
 expect "the cluster serves" wait_until 30 serves

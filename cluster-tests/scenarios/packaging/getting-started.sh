@@ -57,10 +57,8 @@ follow '--roles director'
 follow '--roles real-server'
 follow 'lvs-agent init'
 mapfile -t TOKENS < <(grep -oE 'lvs1_[^ ]+' "$SCRATCH/last-output")
-REVOKE=$(grep -oE 'lvs-agent token revoke [0-9a-f]+' "$SCRATCH/last-output")
 follow 'lvs-agent join'
-expect_eq "commands that revoke a token" "$(wc -l <<<"$REVOKE")" 2
-expect "the tokens are revoked" run lb1 "$REVOKE"
+expect_eq "tokens that still admit a director" "$(inside d1 /run/lvs/lvs-agent token list --json | jq 'map(select(.roles | index("director"))) | length')" 0
 block toml 1 | inside d1 sh -c 'cat >/tmp/cluster.toml'
 follow 'lvs-agent apply'
 

@@ -39,13 +39,13 @@ modprobe -a nf_tables nft_counter
 group dr "$(pair 100)" >"$SCRATCH/cluster.toml"
 form-cluster "$SCRATCH/cluster.toml" || give_up "the cluster does not form"
 groups >"$SCRATCH/cluster.toml"
-expect "the groups are applied" show_output on d1 lvs-agent apply "$SCRATCH/cluster.toml"
+expect "the groups are applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/cluster.toml"
 expect "d1 is the VRRP master" wait_until 10 is_master d1
 expect_conditions "conditions without services" ''
 
 { service dr '' && service nat 'forward = "nat"'; } >>"$SCRATCH/cluster.toml"
 mapfile -t URLS < <(urls 100 101)
-expect "the services are applied" show_output on d1 lvs-agent apply "$SCRATCH/cluster.toml"
+expect "the services are applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/cluster.toml"
 expect "direct routing and NAT serve both families" wait_until 30 all_serve
 expect_conditions conditions 'handover_rules_missing info true'
 
@@ -59,7 +59,7 @@ expect_eq "log lines of d1 and d2 about the handover rules" "$(grep -hc 'handove
 # Nothing but the agent loads the module fou, which GUE needs.
 for tunnel in ipip gre gue; do service $tunnel "forward = \"tun\"\ntunnel = \"$tunnel\""; done >>"$SCRATCH/cluster.toml"
 mapfile -t URLS < <(urls 100 101 102 103 104)
-expect "the tunnels are applied" show_output on d1 lvs-agent apply "$SCRATCH/cluster.toml"
+expect "the tunnels are applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/cluster.toml"
 expect "every method serves both families" wait_until 30 all_serve
 expect "no kernel has refused a step" not logged 'kernel state differs' d1 d2 r1
 expect_conditions "conditions with tunnels" 'handover_rules_missing info true'

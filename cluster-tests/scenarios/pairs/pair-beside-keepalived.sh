@@ -63,7 +63,7 @@ wipe() {
 boot() { power-on "$1" && start_proxy "$1" && { is_agent || start_keepalived "$1"; }; }
 stop() { if is_agent; then stop-agent "$1"; else stop_keepalived "$1"; fi; }
 # The package withdraws a node at shutdown.
-shut_down() { { ! is_agent || on "$1" lvs-agent withdraw >/dev/null; } && stop "$1"; }
+shut_down() { { ! is_agent || on "$1" lvs-agent withdraw --yes >/dev/null; } && stop "$1"; }
 restart() { if is_agent; then restart_agent "$1"; else stop_keepalived "$1" && start_keepalived "$1"; fi; }
 # `health` cannot tell this, because it warns of repeated moves.
 is_ready() {

@@ -10,7 +10,7 @@ form_pair < <(guide_file)
 for phase in 0 2 4 6 8; do
   node=$(voter d1) stays=$(other "$node")
   sleep "1.$phase"
-  on "$node" lvs-agent withdraw >/dev/null 2>&1 && stop-agent "$node" || give_up "$node does not stop"
+  on "$node" lvs-agent withdraw --yes >/dev/null 2>&1 && stop-agent "$node" || give_up "$node does not stop"
   expect "the vote has moved to $stays at phase $phase" voter_is "$stays" "$stays"
   start-agent "$node" && pair_is_whole
 done

@@ -95,7 +95,7 @@ test_failover "from keepalived" same
 from_nothing() {
   local host
   for host in d1 d2; do
-    agent $host withdraw >/dev/null 2>&1
+    agent $host withdraw --yes >/dev/null 2>&1
     inside $host sh -c 'systemctl stop lvs-agent && rm -rf /etc/lvs-agent/* /var/lib/lvs-agent/*' || give_up "$host is not reset"
   done
   follow d1 '# on lb1; copy the file to lb2, with its mode' || give_up "no secret"

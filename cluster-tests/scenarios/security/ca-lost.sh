@@ -58,7 +58,7 @@ fi
 expect "the cluster accepts a configuration change" on d2 lvs-agent apply "$LVS_LAB_CLUSTER"
 
 # Leave without contacting the cluster.
-expect "r2 leaves by force" show_output on r2 lvs-agent leave --force
+expect "r2 leaves by force" show_output on r2 lvs-agent leave --force --yes
 expect "the output names the remaining step" grep -q "node remove r2" "$SCRATCH/last-output"
 expect "the VIP is off lo of r2" wait_until 5 not vip_on_lo r2
 expect "no key is left on r2" on r2 sh -c '! ls /var/lib/lvs-agent/*.key'

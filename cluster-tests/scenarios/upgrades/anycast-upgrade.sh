@@ -16,7 +16,7 @@ for host in $DIRECTORS; do
   boot_debian "$host" && install_package "$host" new || give_up "the package is not installed on $host"
   inside "$host" sh -c 'cat >/etc/lvs-agent/agent.toml && systemctl start lvs-agent' <"$SCRATCH/$host.toml"
 done
-TOKEN=$(debian d1 lvs-agent init --json | jq -r .token.token)
+debian d1 lvs-agent init >/dev/null && TOKEN=$(debian d1 lvs-agent token create --json --uses 16 --roles director,real-server,witness | jq -r .token)
 debian d2 lvs-agent join 10.0.0.11 --token "$TOKEN" >/dev/null || give_up "d2 does not join"
 for host in $SERVERS; do join_node "$host" || give_up "$host does not join"; done
 { bgp_group anycast "$VIP" && bgp_service http 'port = 80'; } | show_output debian d1 lvs-agent apply - || give_up "the configuration is refused"

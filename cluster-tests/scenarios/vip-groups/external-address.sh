@@ -52,7 +52,7 @@ printf '%s\n' '[[vip]]' 'name = "none"' 'addresses = []' >"$SCRATCH/empty.toml"
 form-cluster --hosts d1 "$SCRATCH/empty.toml" || give_up "no cluster"
 on d1 nft 'add table ip marks; add chain ip marks pre { type filter hook prerouting priority mangle; };
   add rule ip marks pre ip daddr 10.0.0.102 meta mark set 7'
-expect "the file is applied" show_output on d1 lvs-agent apply "$SCRATCH/cluster.toml"
+expect "the file is applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/cluster.toml"
 has_servers() { [ "$(on d1 ipvsadm -Sn | grep -c '^-a')" = 5 ]; }
 expect "all servers are in the table" wait_until 20 has_servers
 show_output on d1 ipvsadm -Sn
@@ -84,7 +84,7 @@ expect_eq "the addresses after a restart" "$(addresses)" "$before"
 
 # A single director can hold an ordinary VIP too.
 printf '%s\n' '[[vip]]' 'name = "own"' 'addresses = ["10.0.0.101"]' 'interface = "eth0"' >>"$SCRATCH/cluster.toml"
-expect "a leased group is applied" show_output on d1 lvs-agent apply "$SCRATCH/cluster.toml"
+expect "a leased group is applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/cluster.toml"
 has_own() { addresses | grep -q 10.0.0.101/32; }
 expect "the director holds it" wait_until 10 has_own
 expect "it is still healthy" wait_until 10 on d1 lvs-agent health

@@ -17,7 +17,7 @@ rules() {
 # applied GROUP=ADDRESS…: applies these groups.
 applied() {
   rules "$SCRATCH/rules.toml" "$@"
-  on d1 lvs-agent apply "$SCRATCH/rules.toml" >"$SCRATCH/applied" 2>&1 || { cat "$SCRATCH/applied" && give_up "the configuration is not applied: $*"; }
+  on d1 lvs-agent apply --prune "$SCRATCH/rules.toml" >"$SCRATCH/applied" 2>&1 || { cat "$SCRATCH/applied" && give_up "the configuration is not applied: $*"; }
 }
 # on_host ADDRESS: prints the director that has it.
 on_host() { local host && for host in d1 d2; do ! ip -n $host -o addr show dev eth0 | grep -q " $1/32 " || echo $host; done; }
@@ -68,7 +68,7 @@ for preferred in "$(on_host $VIP)" "$(other "$(on_host $VIP)")"; do
   sleep 0.5
   rules "$SCRATCH/prefer.toml" shop=$VIP blog=$OTHER
   sed -i "/^addresses = .*$OTHER/a prefer = [\"$preferred\"]" "$SCRATCH/prefer.toml"
-  on d1 lvs-agent apply "$SCRATCH/prefer.toml" >/dev/null || give_up "cannot add blog"
+  on d1 lvs-agent apply --prune "$SCRATCH/prefer.toml" >/dev/null || give_up "cannot add blog"
   wait_until 10 has_host $OTHER || give_up "not exactly one director has $OTHER"
   expect_eq "the new group's director" "$(on_host $OTHER)" "$preferred"
 done

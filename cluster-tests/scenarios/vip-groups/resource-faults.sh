@@ -106,7 +106,7 @@ expect "plan says that they would stop" grep -q 'units .* stop' <<<"$(agent "$a"
 
 ready
 for host in d1 d2; do inside $host truncate -s 0 /run/states; done
-expect "the group is removed" show_output agent "$a" vip remove web
+expect "the group is removed" show_output agent "$a" vip remove web --yes
 expect "its units stop" wait_until 10 both idle
 has_stopped() { inside "$1" grep -q STOP /run/states; }
 expect "both hooks get STOP" wait_until 5 both has_stopped

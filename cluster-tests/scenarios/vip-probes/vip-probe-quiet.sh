@@ -42,7 +42,7 @@ sleep 4
 power-on "$first"
 quiet failover
 
-for server in r1 r2 r3; do on d1 lvs-agent drain "http/$server" >/dev/null; done
+for server in r1 r2 r3; do on d1 lvs-agent drain "http/$server" --yes >/dev/null; done
 STATES="unprobed passing passing" quiet "a drained pool"
 for server in r1 r2 r3; do on d1 lvs-agent enable "http/$server" >/dev/null; done
 

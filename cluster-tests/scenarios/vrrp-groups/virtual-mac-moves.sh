@@ -38,7 +38,7 @@ wait_until 20 is_on d1 || give_up "d1 does not get the groups"
 sleep 2
 expect_eq "addresses on the links" "$(on d1 ip -o addr show type macvlan | wc -l)" 3
 rules 50 >"$SCRATCH/lower.toml"
-moves preemption d2 on d1 lvs-agent apply "$SCRATCH/lower.toml"
+moves preemption d2 on d1 lvs-agent apply --prune "$SCRATCH/lower.toml"
 moves switchover d1 on d1 lvs-agent switchover web --wait
 # Only a dense burst hits the moment in which a new IPv6 address is not local yet.
 for to in d2 d1; do

@@ -54,7 +54,7 @@ takes keepalived_stops d1 keepalived_stops
 
 # keepalived has the higher priority for one of two synced groups, and takes both.
 rules 'vrid = 51' 'sync = "pair"' 'priorities = { d1 = 200 }'
-expect "groups that move together are applied" show_output on d1 lvs-agent apply "$SCRATCH/cluster.toml"
+expect "groups that move together are applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/cluster.toml"
 expect "d1 keeps both" six_on d1
 keepalived_joins 250 '  version 3'
 expect "keepalived takes the group for which it has the higher priority" wait_until 10 holds d2
@@ -72,7 +72,7 @@ foreign_router_stop
 
 # VRRPv2 with a password. A keepalived without the password is ignored and reported.
 rules 'vrid = 51' 'version = 2' 'password = "secret"' 'priorities = { d1 = 200 }'
-expect "version 2 is applied" show_output on d1 lvs-agent apply "$SCRATCH/cluster.toml"
+expect "version 2 is applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/cluster.toml"
 foreign_router_start 51 '  version 2'
 expect "a router without the password is named" wait_until 10 problem d1 "VRRP router 10.0.0.10 on eth0 uses id 51 of VIP group web and has a different password, or none"
 foreign_router_stop
@@ -98,7 +98,7 @@ done
 
 # Unicast, for networks without multicast.
 rules 'vrid = 51' 'priorities = { d1 = 200 }' 'peers = ["10.0.0.11", "10.0.0.12"]'
-expect "unicast is applied" show_output on d1 lvs-agent apply "$SCRATCH/cluster.toml"
+expect "unicast is applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/cluster.toml"
 keepalived_joins 100 '  version 3' '  unicast_src_ip 10.0.0.12' '  unicast_peer {' '    10.0.0.11' '  }'
 outage_of agent_dies.unicast 1 1000 6 power-off d1
 holds d2 || give_up "keepalived does not take over by unicast"
@@ -116,7 +116,7 @@ done
 
 # Signed advertisements. A router that rejected them would become a second master.
 rules 'vrid = 51' 'priorities = { d1 = 200, d2 = 100 }' '[vip.vrrp.auth_hmac]' "keys = { 1 = \"hex:$(openssl rand -hex 32)\" }"
-expect "signed advertisements are applied" show_output on d1 lvs-agent apply "$SCRATCH/cluster.toml"
+expect "signed advertisements are applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/cluster.toml"
 outage_of one_of_two_agents_dies.signed 1 1000 6 power-off d1
 holds d2 || give_up "d2 does not take over from d1, which signs"
 takes agent_comes_back.signed d1 comes_back d1
@@ -125,7 +125,7 @@ expect_eq problems "$(problems d1)" ''
 # With a virtual MAC, the client's ARP entry stays valid across a failover.
 has_link() { on "$1" ip -o link show type macvlan | grep -q $VIRTUAL; }
 rules 'vrid = 51' 'virtual_mac = true' 'priorities = { d1 = 200, d2 = 100 }'
-expect "a MAC address of its own is applied" show_output on d1 lvs-agent apply "$SCRATCH/cluster.toml"
+expect "a MAC address of its own is applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/cluster.toml"
 expect "the client learns it" wait_until 10 is_virtual
 wait_until 5 holds d1 || give_up "d1 does not take the VIP with a MAC address of its own"
 outage_of one_of_two_agents_dies.virtual_mac 1 1000 6 power-off d1

@@ -128,7 +128,7 @@ fn apply(run: &mut Run, node: Host) -> Result<bool> {
         return Ok(false);
     }
     let effect = Effect::Revise { how: Revise::Replace(Box::new(content)), needs_confirm: false };
-    let (_, reply) = run.command(node, &format!("apply {CLUSTER_FILE}"), effect)?;
+    let (_, reply) = run.command(node, &format!("apply --prune {CLUSTER_FILE}"), effect)?;
     if reply["changed"] == true
         && let Some(history) = calm_history(run)?
     {

@@ -122,6 +122,21 @@ pub fn confirm_abandoned(run: &mut Run) -> Result<()> {
     Ok(())
 }
 
+/// A removed server drains for five minutes by default. The operator ends that, as `status` advises.
+fn end_long_drains(run: &mut Run) -> Result<()> {
+    let Some(director) = run.director(None) else { return Ok(()) };
+    let history = http::api(director, "history?limit=1");
+    let soon = clock_gettime(ClockId::Realtime).tv_sec + LONGEST_TRIAL_S;
+    for server in items(&history["draining"]) {
+        if server["until_unix_s"].as_i64() > Some(soon) {
+            let [service, address] = ["service", "address"].map(|key| server[key].as_str());
+            let name = format!("{}/{}", service.unwrap_or_default(), address.unwrap_or_default());
+            run.command(director, &format!("disable {name}"), Effect::Other)?;
+        }
+    }
+    Ok(())
+}
+
 /// Returns the first difference from a healthy cluster, with the cheapest tests first. If there is
 /// none, the ledger starts anew from the cluster's state.
 pub fn inspect(run: &mut Run) -> Result<Option<Difference>> {
@@ -129,6 +144,7 @@ pub fn inspect(run: &mut Run) -> Result<Option<Difference>> {
         return Ok(Some((Invariant::Convergence, "a node cannot join again".into())));
     }
     confirm_abandoned(run)?;
+    end_long_drains(run)?;
     if let Some(split) = cluster::split(run) {
         return Ok(Some((Invariant::Cluster, split)));
     }

@@ -52,14 +52,14 @@ fn command(run: &mut Run, change: &Change) -> Result<Option<(String, Effect)>> {
             edit(line, &format!("spare.{}=true", what.kind()))?
         }
         Change::Remove { what } => {
-            let line = format!("{} remove spare --if-exists", what.kind());
+            let line = format!("{} remove spare --if-exists --yes", what.kind());
             edit(line, &format!("spare.{}=false", what.kind()))?
         }
         Change::Rollback { revision } => {
-            // It may remove servers, and is documented not to wait for their connections.
+            // It may remove whole services, and the servers that were in rotation.
             run.ends_connections = true;
             let line =
-                revision.map_or("rollback".into(), |revision| format!("rollback {revision}"));
+                format!("rollback --yes {}", revision.map_or_default(|number| number.to_string()));
             let how = Revise::Rollback { is_plain: revision.is_none() };
             Some((line, Effect::Revise { how, needs_confirm: false }))
         }
