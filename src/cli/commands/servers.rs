@@ -131,12 +131,11 @@ pub(super) async fn change(
         args.request(change).map_err(|reason| CommandFailure::new(Exit::Invalid, reason))?;
     request.reason = reason;
     let request = &request;
-    let may_agree = args.guard.yes || (!args.guard.strict && traffic_guard::may_ask(false));
     let change = |client: Client| async move {
         match client.maintain(request).await {
             // The agent refuses this too for as long as the question is open.
             Err(ClientError::Refused { code: UNCONFIRMED, .. })
-                if may_agree && change == MaintenanceChange::Enable =>
+                if change == MaintenanceChange::Enable =>
             {
                 client.maintain(&MaintenanceRequest { stale: true, ..request.clone() }).await
             }
