@@ -30,6 +30,8 @@ echo "== One director's disk"
 version d2 2 && restart d2
 warns 'on d2 is not in force'
 refused "a reload of the old file" 'revision 1' on d2 lvs-agent reload
+version d2 3 && restart d2
+for nth in first second; do refused "the $nth reload of a restored previous file" 'revision 2' on d2 lvs-agent reload; done
 version d2 4 && put_file d2 cluster.d/spare.toml </dev/null && restart d2
 warns 'spare.toml is empty'
 refused "a reload of an empty file" 'spare.toml is empty' on d2 lvs-agent reload
@@ -60,3 +62,10 @@ refused "its reload" 'lvs-agent apply' on d2 lvs-agent reload
 both version 8 && restart d1
 warns 'may undo other changes'
 stays "a start undoes no rollback" 8
+
+echo "== The other director is removed"
+reload d1 && leader=$(status d1 .cluster.leader) && lost=$(other "$leader")
+version "$leader" 9 && show_output on "$leader" lvs-agent restart
+wait_until 10 problem "$leader" "not known to be on $lost" || give_up "no file waits"
+show_output on "$lost" lvs-agent leave --yes || give_up "$lost stays"
+expect "the waiting file stays out" not wait_until 5 has_weight "$leader" 9

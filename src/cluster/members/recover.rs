@@ -137,11 +137,16 @@ impl Recovery {
             live_directors: directors.map(|answer| answer.node.clone()).chain(returning).collect(),
         };
         let mut plan = plan(node, backup.as_ref(), BootClock.unix_now())?;
-        if rebuilt.is_some() {
+        if let Some(rebuilt) = &rebuilt {
             // Of two clusters, the one with the latest command wins.
             let rules = plan.state.rules.clone();
             plan.state.revision += 1;
             plan.state.record_restore(&rules, &config.node, BootClock.unix_now().as_secs());
+            // The files on the disks are those of the rebuilt cluster, and the restore supersedes them.
+            for (name, record) in &mut plan.state.files {
+                *record = rebuilt.files.get(name).cloned().unwrap_or_default();
+                record.loaded.iter_mut().for_each(|file| file.revision = plan.state.revision);
+            }
         }
         let credentials = credentials(config, &plan.state)?;
         if let Some(backup) = backup.as_ref().filter(|_| replica.is_none()) {

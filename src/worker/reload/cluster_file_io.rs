@@ -104,7 +104,8 @@ impl ClusterFile {
                 | FileState::Outdated(_) => compared.obstacle(occasion),
             };
             let awaits_others =
-                matches!((compared.result, occasion), (FileState::Older(_), Occasion::Reload));
+                matches!(compared.result, FileState::Older(_) | FileState::Reverted)
+                    && occasion == Occasion::ReloadAfterStart;
             match obstacle {
                 Some(_) if awaits_others && Instant::now() < until => sleep(POLL).await,
                 Some(obstacle) => return Err(self.obstructed(&obstacle)),

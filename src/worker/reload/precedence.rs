@@ -23,6 +23,8 @@ pub const LOADED: &str = "loaded from `cluster_file`";
 pub enum Occasion {
     Start(u64),
     Reload,
+    /// Of the file that a start has left out. Nobody has edited it since, so it is no revert.
+    ReloadAfterStart,
     /// Of a reload that found no quorum.
     Retry(u64),
 }
@@ -93,15 +95,20 @@ impl Comparison {
         let unheard = self.unheard();
         match (self.result, occasion) {
             (FileState::Outdated(revision), _) => Some(Obstacle::Outdated(revision)),
-            (FileState::Older(revision), _) if !unheard.is_empty() => {
+            (FileState::Older(revision), Occasion::Start(_) | Occasion::ReloadAfterStart)
+                if !unheard.is_empty() =>
+            {
                 Some(Obstacle::Outdated(revision))
+            }
+            (FileState::Reverted, Occasion::ReloadAfterStart) if !unheard.is_empty() => {
+                Some(self.last_in_force.map_or(Obstacle::Unheard(unheard), Obstacle::Outdated))
             }
             (_, Occasion::Start(since) | Occasion::Retry(since)) if self.is_overtaken(since) => {
                 Some(Obstacle::MayUndoChanges)
             }
             (_, Occasion::Start(_)) if self.may_undo_command() => Some(Obstacle::MayUndoChanges),
             (_, Occasion::Start(_)) if !unheard.is_empty() => Some(Obstacle::Unheard(unheard)),
-            (_, Occasion::Start(_) | Occasion::Reload | Occasion::Retry(_)) => None,
+            (_, _) => None,
         }
     }
 

@@ -157,6 +157,12 @@ impl Reloader {
     async fn notice(&mut self, basis: Basis) {
         let config = self.settings.current();
         let is_asked = config.roles.has(Role::Director) && !basis.files.is_empty();
+        // A director that is removed has not agreed to the file that a start here waits with.
+        let mut former = self.seen.iter().flat_map(|seen| seen.files.keys());
+        let is_start = self.pending.as_ref().is_some_and(|load| load.author.is_none());
+        if is_start && former.any(|name| !basis.files.contains_key(name)) {
+            self.set_pending(None);
+        }
         self.seen = Some(basis);
         if self.pending.is_some() && self.start_at.is_none() {
             self.schedule_start();
@@ -288,7 +294,9 @@ impl Reloader {
             return Ok(ReloadResponse { agent_file_changed, cluster_file, ..Default::default() });
         };
         let revision = Some(member.state().revision);
-        let result = self.change_cluster(&member, file, Occasion::Reload, author).await;
+        let start = self.pending.clone().filter(|it| it.author.is_none() && it.digest == digest);
+        let occasion = if start.is_some() { Occasion::ReloadAfterStart } else { Occasion::Reload };
+        let result = self.change_cluster(&member, file, occasion, author).await;
         let pending = match &result {
             Err(error) if is_transient(error) => {
                 Some(PendingLoad { author: Some(author.to_owned()), digest, revision })
@@ -297,7 +305,8 @@ impl Reloader {
             Ok(_) if !member.is_current() => {
                 self.pending.clone().map(|load| PendingLoad { digest, ..load })
             }
-            Ok(_) | Err(_) => None,
+            Ok(_) => None,
+            Err(_) => start,
         };
         if pending.is_some() {
             self.schedule_start();

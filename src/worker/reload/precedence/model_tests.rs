@@ -40,6 +40,8 @@ struct Facts {
     booted_with: Option<u16>,
     /// Somebody has written its file since that was last in force.
     is_written: bool,
+    /// Nobody has written its file since its last boot.
+    is_untouched: bool,
 }
 
 impl Facts {
@@ -118,6 +120,7 @@ impl Site {
         machine.is_running = true;
         machine.guard = GuardMemory::for_test();
         machine.facts.booted_with = machine.file;
+        machine.facts.is_untouched = true;
         self.start_worker(index);
         self.settle();
     }
@@ -155,9 +158,11 @@ impl Site {
 
     fn reload(&mut self, index: usize) {
         self.settle();
-        let outcome = self.load(index, Occasion::Reload);
+        let start = PendingLoad::inherit(&self.machines[index].guard, None);
+        let occasion = if start.is_some() { Occasion::ReloadAfterStart } else { Occasion::Reload };
+        let outcome = self.load(index, occasion);
         self.judge_reload(index, outcome);
-        if self.machines[index].file.is_some() {
+        if outcome != Outcome::Refused {
             PendingLoad::bequeath(None, &self.machines[index].guard);
             self.machines[index].facts.booted_with = None;
         }
@@ -265,9 +270,10 @@ impl Site {
         let is_new = self.history.iter().all(|(had, _)| *had != number);
         if outcome == Outcome::Refused && !self.is_on_trial() {
             self.require(!is_new, "a reload applies a new file");
-            self.require(!is_revert || is_repeated, "a revert works");
+            let is_excused = is_repeated || facts.booted_with == *file;
+            self.require(!is_revert || is_excused, "a revert works");
         }
-        if outcome == Outcome::Applied && !is_new && !is_revert {
+        if outcome == Outcome::Applied && !is_new && facts.is_untouched {
             let is_everywhere = self.machines.iter().all(|it| it.facts.shown.contains(&number));
             self.require(is_everywhere, "one old disk does not take the cluster back");
         }
@@ -281,6 +287,7 @@ impl Site {
         machine.file = file;
         machine.backups.extend(file);
         machine.facts.is_written = true;
+        machine.facts.is_untouched = false;
     }
 
     /// Gives each director a new file and restarts it, which must roll the file out.
@@ -315,7 +322,10 @@ impl Site {
             ("edit", _) => self.write(index, Some(number)),
             ("edit-all", _) => (0..self.machines.len()).for_each(|it| self.write(it, Some(number))),
             ("revert", _) => self.write(index, self.machines[index].facts.past_file(1).or(file)),
-            ("comment", _) => self.machines[index].comment += 1,
+            ("comment", _) => {
+                self.machines[index].comment += 1;
+                self.machines[index].facts.is_untouched = false;
+            }
             ("reload" | "reload-and-die", _) if self.is_active(index) => self.reload(index),
             ("apply", Some(file)) if may_change => self.change(file, By::Command),
             ("command", _) if may_change => self.change(number, By::Command),

@@ -117,7 +117,7 @@ fn reload_applies_an_edit_or_fails() {
         ("a revert after a rollback", "load1:2 rollback:1 command:3 d1:1", Reverted, true),
         ("a revert of a trial", "all:2 trial:2 d1:1", Reverted, true),
         ("a revert of two edits", "load1:2 load1:3 d2:3 all:1", Older(1), true),
-        ("an old /etc", "load1:2 load1:3 d2:3 d1:1", Older(1), false),
+        ("a revert of two edits on one", "load1:2 load1:3 d2:3 d1:1", Older(1), true),
         ("a failed verification", "all:2 trial:2 rollback:1", Outdated(2), false),
         ("a late delivery", "load2:2 load2:3 d1:2", Outdated(2), false),
         ("a late delivery after a rollback", "load2:2 rollback:1 d1:2", Outdated(2), false),
@@ -128,6 +128,14 @@ fn reload_applies_an_edit_or_fails() {
         if !matches!(expected, InForce | Unedited) {
             assert_eq!(compared.obstacle(Occasion::Reload).is_none(), is_applied, "{case}");
         }
+    }
+}
+
+#[test]
+fn reload_leaves_the_old_file_with_which_one_director_has_started() {
+    for history in ["load1:2 load1:3 d2:3 d1:1", "all:2 load2:2 d1:1"] {
+        let obstacle = after(history).obstacle(Occasion::ReloadAfterStart);
+        assert_eq!(obstacle, Some(Obstacle::Outdated(1)), "{history}");
     }
 }
 
