@@ -96,6 +96,7 @@
       when: must_join
       register: join
       changed_when: join.rc == 0 and (join.stdout | from_json).changed
+      no_log: true
 
     - name: Apply the cluster file
       ansible.builtin.command:
@@ -104,6 +105,7 @@
       when: inventory_hostname == seed
       register: apply
       changed_when: apply.rc == 0 and (apply.stdout | from_json).changed
+      no_log: true # The file may have secrets. To see an error, run `lvs-agent plan` by hand.
 
     # `health` exits with 0 for OK and 1 for a warning.
     - name: Wait until nothing is critical

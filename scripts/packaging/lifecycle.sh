@@ -60,6 +60,8 @@ create_user() {
 # Waits until the cluster can spare the node, then replaces the worker and the guard, which hands
 # over its VIPs. Fails if the old agent keeps running: the VIPs matter more than the version.
 restart_safely() {
+  # It may have a receiver's token.
+  [ ! -f /etc/lvs-agent/agent.toml ] || chmod o-rwx /etc/lvs-agent/agent.toml || true
   has_systemd || return 0
   if ! systemctl is-active -q lvs-agent; then
     if systemctl is-enabled -q lvs-agent 2>/dev/null; then

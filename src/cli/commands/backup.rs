@@ -38,6 +38,7 @@ pub(super) async fn run(client: &Client, args: &BackupArgs) -> Result<Exit, Comm
         ));
     }
     if to_stdout {
+        super::output::protect_stdout();
         let written = stdout().write_all(&file).and_then(|()| stdout().flush());
         return written
             .map(|()| Exit::Ok)
