@@ -19,7 +19,7 @@ use crate::{
     },
     failure::FailureResponse,
     handler::{Api, ChangeLock, LargeJson, json_response, run_blocking},
-    limits::{MAX_REQUEST_BYTES, READ_DEADLINE},
+    limits::MAX_REQUEST_BYTES,
     openapi::{self, Operation},
     readers::Readers,
     route::ApiRoute,
@@ -40,7 +40,7 @@ use machines::MachinesAdmin;
 use members::MembersAdmin;
 use security::SecurityAdmin;
 use servers::ServersAdmin;
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 use tokio::time::timeout;
 use vips::VipsAdmin;
 
@@ -114,13 +114,16 @@ pub(crate) fn router(admin: &Arc<dyn Admin>) -> Router {
         .layer(Extension(Arc::new(Readers::default())))
 }
 
+/// Enough for a local client to send hundreds of megabytes.
+const DISCARD_TIME: Duration = Duration::from_millis(500);
+
 /// Refuses a body by its declared length, without buffering any of it.
 async fn limit_length(request: Request, next: Next) -> Response {
     if request.body().size_hint().lower() > MAX_REQUEST_BYTES as u64 {
         // A client that cannot finish its request would not see the response.
         let mut body = request.into_body();
         let discard = async move { while let Some(Ok(_)) = body.frame().await {} };
-        tokio::spawn(timeout(READ_DEADLINE, discard));
+        let _ = timeout(DISCARD_TIME, discard).await;
         let message = format!("the request is longer than {MAX_REQUEST_BYTES} bytes");
         return FailureResponse::new(StatusCode::PAYLOAD_TOO_LARGE, message).into_response();
     }
