@@ -46,11 +46,19 @@ impl Requirements {
 
 /// Adds the desired state for all services in which this node is a real server.
 pub(super) fn add_real_server(input: &DesiredInput<'_>, desired: &mut Desired) {
-    let services = input.state.rules.services.values();
+    let services = input.state.rules.services.values().map(|service| -> &Service { service });
     let own =
         services.flat_map(|service| local_servers(input, service).map(move |own| (service, own)));
     // Handle NAT last: a VIP that is on `lo` for one service cannot be the gateway for another.
-    let (on_lo, behind_nat): (Vec<_>, Vec<_>) = own.partition(|(_, own)| own.forward.needs_vip());
+    let (mut on_lo, behind_nat): (Vec<_>, Vec<_>) =
+        own.partition(|(_, own)| own.forward.needs_vip());
+    // So a removed server gives it up at once, if the machine has become a NAT server of that VIP.
+    on_lo.retain(|(service, own)| {
+        let needs_gateway = |(other, server): &(&Service, &RealServer)| {
+            other.vip == service.vip && server.forward == ForwardMethod::Nat
+        };
+        service.servers.get(&own.name) == Some(own) || !behind_nat.iter().any(needs_gateway)
+    });
     let mut returns = BTreeSet::new();
     let mut tunnelled = BTreeMap::<&str, BTreeSet<IpAddr>>::new();
     for (service, own) in on_lo.into_iter().chain(behind_nat) {
