@@ -50,6 +50,7 @@ pub use ipvs::{
     sync_message::{ImportMode, SyncedConnection, mark_address},
     table_size,
 };
+pub use nftables::tables::local_clients::PATH_PROBE_PORT;
 pub use routes::{
     route::{
         FilterLimit, FilteredDirector, FilteredService, NatEndpoint, OtherSenders, ReplyFilter,

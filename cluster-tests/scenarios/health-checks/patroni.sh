@@ -56,4 +56,5 @@ expect "it raises no warning" wait_until 15 on d1 lvs-agent health
 readers() { for _ in 1 2 3 4; do on "$1" "$BIN/psql" -qAtc 'show lab.host' "postgres://postgres@$VIP:5433/postgres?connect_timeout=2" || echo failed; done; }
 for host in c r1; do expect "readers on $host reach both" wait_until 10 gives "r1 r2" readers $host; done
 kill -QUIT "$(head -n 1 "$DATA/$primary/postmaster.pid")" && echo damaged >"$DATA/$primary/global/pg_control"
-expect "a replica that cannot start is down" wait_until 15 problem d1 'db/db. is down.*Patroni reports'
+expect "a replica that cannot start is down" wait_until 15 eval 'status d1 ".services[] | select(.name == \"db\")" | grep -q "Patroni reports"'
+expect "health warns" wait_until 10 not on d1 lvs-agent health

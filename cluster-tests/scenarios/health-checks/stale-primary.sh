@@ -12,12 +12,9 @@ form-cluster "$SCRATCH/cluster.toml" || give_up "no cluster"
 for host in c r1 r2 d1 d2; do expect "$host reaches the primary" wait_until 10 reaches r1 $host; done
 expect "a standby raises no warning" wait_until 15 on d1 lvs-agent health
 
-echo "== A primary that is full, or answers as a standby for a moment"
+echo "== A primary that is full, or cut off"
 session outside c && session own r1 && session replica r2 && sleep 0.5
-on r1 redis-cli config set maxclients 4 >/dev/null
-session last c && sleep 8
-end last && sleep 0.2
-wait_until 5 eval 'on r1 redis-cli config set maxclients 100 2>&1 | grep -q OK'
+{ echo config set maxclients 4 && sleep 8 && echo config set maxclients 100; } | on r1 redis-cli >/dev/null
 for name in outside own replica; do expect "the session $name is open" is_open $name; done
 
 cut r1 && sleep 2

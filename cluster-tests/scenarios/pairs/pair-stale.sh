@@ -23,6 +23,7 @@ story() {
   expect "$1: a stall keeps its connections" is_open busy
   end busy
   power-on d1 && redis d1
+  POLL=0.003 expect "$1: none slips in as it takes the VIP" never_reaches d1 1
   expect "$1: the old primary boots, and gets no clients" never_reaches d1 8
   expect "$1: status names it" wait_until 10 problem d2 "$1 is a stale primary"
   for host in c d1 d2; do expect "$1: $host reaches the new primary" reaches d2 $host; done

@@ -38,7 +38,9 @@ pub struct Judgement {
 
 pub fn judge(evidence: &dyn PoolEvidence, service: &Service) -> Judgement {
     let state = evidence.state();
-    let candidates = candidate::classify_all(evidence, service);
+    let mut candidates = candidate::classify_all(evidence, service);
+    primary::keep_only_primary(evidence, service, &mut candidates);
+    recall::bar_outlasted(evidence, &mut candidates);
     let quorum_loss = state.sorry_server_reason(service, evidence.local_verdicts());
     let mut rotations = Vec::new();
     for &clients in ClientGroup::for_service(state, service) {

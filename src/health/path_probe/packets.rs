@@ -5,6 +5,7 @@ use etherparse::{
     IpHeaders, NetSlice, PacketBuilder, PacketBuilderStep, SlicedPacket, TransportSlice,
     checksum::Sum16BitWords,
 };
+use lvs_dataplane::kernel::PATH_PROBE_PORT;
 use lvs_model::{Mac, Tunnel, TunnelChecksum};
 use std::{
     fmt,
@@ -13,7 +14,7 @@ use std::{
 
 /// The source port of probes, and the identifier of echo requests. Nothing listens on it, so the
 /// kernel resets any connection that a probe opens.
-pub const SOURCE_PORT: u16 = 7402;
+pub const SOURCE_PORT: u16 = PATH_PROBE_PORT;
 const HOP_LIMIT: u8 = 64;
 const WINDOW: u16 = 64_240;
 

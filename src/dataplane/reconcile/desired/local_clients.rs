@@ -81,14 +81,13 @@ pub(super) fn add(input: &DesiredInput<'_>, desired: &mut Desired) {
     for own in nat_servers(input) {
         tables.entry(own).or_default().is_nat_server = true;
     }
+    // In a table of the VIP's, which a move of the VIP does not change.
+    for calls in &desired.stray_clients {
+        tables.entry(calls.to.ip()).or_default().stale.push(calls.to);
+    }
     desired.add_tables(tables.into_iter().map(|(own, clients)| clients.table(own)));
     let stranded = desired.stranded_calls.iter().filter(|to| desired.role_ports.contains_key(to));
-    let strays = desired.stray_clients.iter().filter(|calls| {
-        let (address, port) = (calls.to.ip(), calls.to.port());
-        let key = ServiceKey::Address { protocol: Protocol::Tcp, address, port };
-        !desired.services.contains_key(&key)
-    });
-    let refused = stranded.copied().map(Calls::own).chain(strays.cloned()).collect();
+    let refused = stranded.copied().map(Calls::own).collect();
     desired.settings.extend(refuse_calls(&refused));
 }
 

@@ -1,9 +1,6 @@
 //! Classifies each server of a service by what is known about it. No I/O.
 
-use super::{
-    evidence::{PoolEvidence, Reprieve},
-    primary, recall,
-};
+use super::evidence::{PoolEvidence, Reprieve};
 use crate::reconcile::{
     decision::{Class, OutReason},
     weight::{self, ServerShare},
@@ -67,11 +64,7 @@ pub(super) fn classify_all<'a>(
     service: &'a Service,
 ) -> Vec<Candidate<'a>> {
     let servers = service.servers.values().enumerate();
-    let mut candidates: Vec<_> =
-        servers.map(|(index, server)| classify(evidence, service, index, server)).collect();
-    primary::keep_only_primary(evidence, service, &mut candidates);
-    recall::bar_outlasted(evidence, &mut candidates);
-    candidates
+    servers.map(|(index, server)| classify(evidence, service, index, server)).collect()
 }
 
 fn classify<'a>(

@@ -82,7 +82,8 @@ mod tests {
                 if accepted.is_empty() {
                     accepted.push(listener.accept().await.unwrap());
                 }
-                test_clock::pass(TIMEOUT).await;
+                // The probe starts a step later.
+                test_clock::pass(TIMEOUT * 2).await;
             };
             let (result, ()) = tokio::join!(run_probe(address, kind), server);
             assert_eq!(result.outcome, ProbeOutcome::Failed, "{}", result.reason);

@@ -95,7 +95,6 @@ fn refusals_fail_with_their_line() {
         (Pop3, Some("p"), "<+OK|>USER u|<+OK|>PASS p|<-ERR no"),
         (Imap, Some("é"), "<* OK|>a2 LOGIN \"u\" {2}|<a2 NO never"),
         (Imap, Some("p"), "<* OK|>a2 LOGIN \"u\" \"p\"|<* BYE shutdown"),
-        (Redis, None, ">*1\r\n$4\r\nPING|<-LOADING"),
     ] {
         let last = transcript.rsplit_once('<').unwrap().1;
         assert_eq!(
@@ -103,6 +102,13 @@ fn refusals_fail_with_their_line() {
             Action::Refused(format!("{last}\r\n").into_bytes())
         );
     }
+}
+
+#[test]
+fn redis_tells_an_error_from_a_full_server() {
+    let answer = |line: &str| play(Redis, None, &format!(">*1\r\n$4\r\nPING|<{line}"));
+    assert_eq!(answer("-LOADING"), Action::Error(b"-LOADING\r\n".to_vec(), Vec::new()));
+    assert_eq!(answer("-ERR max number of clients reached"), Action::Full);
 }
 
 #[test]

@@ -57,7 +57,7 @@ use crate::kernel::{
     nftables::{
         expr::{
             ACK,
-            Expr::{self, Accept, AssignFrom, Delete, Update},
+            Expr::{self, Accept, AssignFrom, Delete, Drop, Update},
             Field::{Daddr, Dport, Iif, L4Proto, Oif, Saddr, SaddrType, Sport, TcpFlags},
             LOCAL, LOOPBACK_INDEX, Rule, SYN, SetKey, is_in, is_later_fragment, is_not_in,
         },
@@ -78,6 +78,7 @@ pub const DETOURS: &str = "detours";
 const OWN: &str = "own";
 pub const AWAY: &str = "away";
 pub const FLOWS: &str = "flows";
+const STALE: &str = "stale";
 const SERVER: &str = "server";
 const UNSWAPPED: &str = "unswapped";
 const TO_SERVICE: SetKey = &[Daddr, L4Proto, Dport];
@@ -88,6 +89,8 @@ const REQUEST: SetKey = &[Daddr, L4Proto, Dport, Sport];
 const RESPONSE: SetKey = &[Saddr, L4Proto, Sport, Dport];
 const RELAYED: SetKey = &[Daddr, L4Proto, Sport, Dport];
 const DETOURED: SetKey = &[Saddr, L4Proto, Dport, Sport];
+/// The source port of the probes that directors send to a server along the path of clients.
+pub const PATH_PROBE_PORT: u16 = 7402;
 /// A flow is forgotten after this time without a request, as in IPVS by default.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(15);
 
@@ -117,6 +120,9 @@ pub struct LocalClients {
     pub idle_timeout: Option<Duration>,
     /// The machine lacks a VIP, and is a NAT server of it in its own IPVS table.
     pub is_nat_server: bool,
+    /// The ports at which this director's server is a stale primary. Clients that IPVS lets pass,
+    /// as just before and after it gets the VIP, must not reach that.
+    pub stale: Vec<SocketAddr>,
 }
 
 impl LocalClients {
@@ -127,6 +133,9 @@ impl LocalClients {
         let mut table = id.empty_table();
         if self.is_nat_server {
             add_return(&mut table, own);
+        }
+        if !self.stale.is_empty() {
+            add_stale(&mut table, &self.stale);
         }
         if self.services.is_empty() {
             return (id, table);
@@ -244,6 +253,14 @@ impl LocalClients {
     fn remember(&self, flows: &str) -> Expr {
         Update(flows.into(), REQUEST, self.idle_timeout.filter(|time| *time > IDLE_TIMEOUT))
     }
+}
+
+fn add_stale(table: &mut Table, ports: &[SocketAddr]) {
+    let element = |to: &SocketAddr| (STALE, vec![to.ip().into(), Tcp.into(), to.port().into()]);
+    table.fill_sets(&[(STALE, TO_SERVICE)], &Vec::from_iter(ports.iter().map(element)));
+    let client =
+        vec![is_in(TO_SERVICE, STALE), L4Proto.is(Tcp), Sport.is_not(PATH_PROBE_PORT), Drop];
+    table.chain("stale", AFTER_IPVS, vec![client]);
 }
 
 fn add_return(table: &mut Table, own: IpAddr) {

@@ -115,6 +115,7 @@ impl Variant {
 
     fn local_clients(self) -> Table {
         let clients = LocalClients {
+            stale: self.with(2, vec![self.endpoint(100, 80)]),
             is_nat_server: self.bits & 0b11 == 0b01,
             services: vec![(Udp, self.endpoint(9, 53)), (Tcp, self.endpoint(100, 80))],
             relay: self.with(0, Some(self.host(21))),

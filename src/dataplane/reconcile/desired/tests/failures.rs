@@ -297,8 +297,8 @@ fn former_primary_loses_its_connections_and_no_standby_gets_any() {
     let mut pool = Pool::new(with_role);
     pool.fail(&[("r2", Standby), ("r3", Standby)]).after(0);
     assert_eq!(pool.weights(), [(21, 21)]);
-    assert_eq!(pool.fail(&[("r1", Standby)]).after(0).weights(), []);
-    // A primary that is only silent keeps them, until another server has the role.
+    // It keeps them through any failure, until another server has the role.
+    assert_eq!(pool.fail(&[("r1", Standby)]).after(0).weights(), [(21, 0)]);
     pool.pass("r1").after(1).fail(&[("r1", Silent)]).after(1);
     assert_eq!(pool.weights(), [(21, 0)]);
     assert_eq!(pool.pass("r2").weights(), [(22, 22)]);
@@ -507,7 +507,7 @@ fn failing_open_recalls_no_server_that_answered_wrongly_beside_a_passing_one() {
     };
     assert_eq!(recalled(Unhealthy, 61, false), [21], "for a minute");
     assert_eq!(recalled(Unhealthy, 5, true), [21], "ever since they were added");
-    assert_eq!(recalled(Unhealthy, 59, false), [21, 22, 23], "the check breaks on all");
+    assert_eq!(recalled(Unhealthy, 5, false), [21, 22, 23], "the check breaks on all");
     assert_eq!(recalled(Slow, 600, false), [21, 22, 23], "slow servers");
 }
 

@@ -119,11 +119,14 @@ async fn recorded_servers_pass() {
     ];
     for (app_protocol, exchanges) in dialogues {
         let (address, server) = serve_script(exchanges).await;
-        assert_eq!(
-            result(address, protocol(app_protocol)).await,
-            (Passed, "response matched".to_owned()),
-            "{app_protocol}"
-        );
+        let why = match app_protocol {
+            AppProtocol::Mysql | AppProtocol::Postgresql => {
+                "login refused, which the server may log: set `user`"
+            }
+            _ => "response matched",
+        };
+        let found = result(address, protocol(app_protocol)).await;
+        assert_eq!(found, (Passed, why.to_owned()), "{app_protocol}");
         server.await.unwrap();
     }
 }
@@ -178,8 +181,8 @@ async fn refusal_fails_at_once_with_the_servers_text() {
         ),
         (
             AppProtocol::Mysql,
-            &[(b"", b"C\0\0\0\xffj\x04Host '10.9.9.9' is not allowed to connect to this MariaDB server")],
-            "is not allowed to connect",
+            &[(b"", b"C\0\0\0\xffi\x04Host '10.9.9.9' is blocked because of many connection errors; un")],
+            "is blocked",
         ),
         (AppProtocol::Ldap, &[(b"0\x0c", b"0\x0c\x02\x01\x01a\x07\n\x014\x04\0\x04\0")], "result 52 (unavailable)"),
         (
@@ -217,10 +220,7 @@ async fn hostile_responses_hit_timeout_or_size_limit() {
     );
 
     let probed = probe_slow_server(steps(vec![expect("^220 ")]), b"", b"").await;
-    assert_eq!(
-        probed.reason,
-        "timeout after 200 ms while waiting for \"^220 \"; received so far: nothing"
-    );
+    assert_eq!(probed.reason, "timeout after 200 ms; received so far: nothing");
 
     // Each notice is a complete message, so the size limit never applies.
     let notices = b"N\0\0\0\x04".repeat(MAX_RESPONSE_BYTES / 4);
