@@ -53,6 +53,7 @@ echo "== An outage"
 crash-web r1
 expect "it names the drained server" wait_until 5 problem d2 'http/r2 could serve, but was drained by root on d1 \(disk swap\).*enable http/r2'
 expect "it names the change" problem d2 'revision [0-9]+ \(edit of service http by root\).*`lvs-agent rollback`'
+wait_until 5 problem d1 'service http is down'
 does status
 said 'critical: service http is down'
 said '\(for'

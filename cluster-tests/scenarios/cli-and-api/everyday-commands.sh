@@ -61,7 +61,7 @@ runs 0 r1 events web --since "$before"
 said "vip-taken +web: $standby took over"
 said "^events from .*T$before.000Z to now \(UTC\)"
 expect_eq "moves before that" "$(subjects web --kind vip-moved --until "$before")" ""
-expect_eq "the subjects of $VIP:80" "$(subjects "$VIP:80" --kind server --since yesterday)" http/r2
+expect_eq "the subjects of $VIP:80" "$(subjects "$VIP:80" --kind server-down --since yesterday)" http/r2
 runs 0 r1 events http/r2
 said 'server-up +http/r2 is up \(200 in'
 runs 2 r1 events wbe

@@ -14,7 +14,7 @@ start db on r3 web r3 5432
 rules() {
   local host
   group "$VIP" $V6
-  service http 'port = 80'
+  service http 'port = 80' "${HTTP_OPTION:-}"
   for host in ${WEB_SERVERS:-r1 r2}; do server "$host" && server6 "$host"; done
   service db 'port = [7, 5432]' "$@" && server r3 && server6 r3
   service datagrams 'port = 5300' 'protocol = "udp"' "$@" && server r3 && server6 r3
@@ -70,7 +70,7 @@ stay_open() {
     expect_eq "the connection of $name $1" "$(value end "$LINE")" alive
   done; done
 }
-with_servers() { applied "web servers $1" < <(WEB_SERVERS=$1 rules && service push 'port = 5400' && server r3 && server6 r3); }
+with_servers() { applied "web servers $1" < <(WEB_SERVERS=$1 HTTP_OPTION='drain_removed = "0s"' rules && service push 'port = 5400' && server r3 && server6 r3); }
 on r3 socat TCP6-LISTEN:5400,fork,ipv6only=0 SYSTEM:"read -r _ && sleep 3 && echo late" >/dev/null 2>&1 &
 with_servers r3
 wait_until 90 not vip_on_lo r2 || give_up "r2 keeps the VIP"

@@ -65,7 +65,7 @@ start ask on c perl -MIO::Socket::INET -e '
   for (1 .. 20) { $socket->send("x"); my ($ready, $text) = ""; vec($ready, fileno($socket), 1) = 1; $answers++ if select($ready, undef, undef, 1) && defined $socket->recv($text, 99); select undef, undef, undef, 0.25 }
   print "answers=$answers\n"' "$VIP"
 expect "UDP: the server has a flow" wait_until 5 has_flows 1
-start drain on d1 lvs-agent drain dns/r1 --wait --timeout 60s
+start drain on d1 lvs-agent drain dns/r1 --yes --wait --timeout 60s
 collect ask
 expect_eq "UDP: answers while the server is drained" "$(value answers "$LINE")" 20
 expect "UDP: the drain waits for the flow" kill -0 "${PIDS[drain]}"

@@ -330,11 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn token_is_parsed_from_init_and_token_create() {
-        assert_eq!(
-            token(br#"{"cluster_id":"x","token":{"token":"lvs1_a","id":"00"}}"#).unwrap(),
-            "lvs1_a"
-        );
+    fn token_is_parsed_from_token_create() {
         assert_eq!(token(br#"{"token":"lvs1_b","id":"00"}"#).unwrap(), "lvs1_b");
         assert!(token(br#"{"token":null}"#).is_err());
     }
