@@ -130,8 +130,9 @@ pub fn judge_reload(run: &mut Run, node: Host, file: &ClusterFile, history: &His
 /// older version that only this director has.
 fn may_be_outdated(run: &Run, node: Host, file: &ClusterFile, history: &History) -> bool {
     // No command blocks a revert. It is only late if the partner has loaded it already.
-    let is_revert = file.is_way_back();
+    // The file of a restored disk is none.
     let is_shared = run.files[&node.partner()].says(&file.content);
+    let is_revert = file.is_way_back() && (is_shared || !file.is_from_start);
     let since = if is_revert || is_shared { file.loaded_at } else { 0 };
     let has_had = history.configs.range(since..).any(|(_, config)| file.says(config));
     let is_late = run.files[&node.partner()].may_have_loaded(&file.content);

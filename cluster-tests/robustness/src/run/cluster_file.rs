@@ -20,6 +20,8 @@ pub struct ClusterFile {
     maybe_loaded: Vec<Config>,
     /// False if the file must not change the cluster.
     pub may_be_edited: bool,
+    /// True if the director has started with this content.
+    pub is_from_start: bool,
     /// True once its data directory has been saved. The cluster has the record of its file.
     pub has_saved_data: bool,
 }
@@ -37,6 +39,7 @@ impl ClusterFile {
             knows_way_back: false,
             maybe_loaded: Vec::new(),
             may_be_edited: false,
+            is_from_start: false,
             has_saved_data: false,
         }
     }
@@ -79,6 +82,7 @@ impl ClusterFile {
         if !self.says(&content) {
             self.previous = Some(std::mem::replace(&mut self.content, content));
             self.may_be_edited = !self.is_settled();
+            self.is_from_start = false;
         }
     }
 

@@ -177,6 +177,7 @@ impl Run {
     }
 
     pub fn start_agent(&mut self, host: Host) -> Result<()> {
+        self.files.entry(host).and_modify(|file| file.is_from_start = true);
         system::run(&["start-agent", host.name()])?;
         let machine = &mut self.world[host];
         // A guard that has exited already is restarted like any other.
