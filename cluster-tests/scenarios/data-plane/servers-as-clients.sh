@@ -102,4 +102,6 @@ done
 for active in d2 d1; do stay_open "after a move to $active" d2 wait_until 20 place $active; done
 
 applied "one service" < <(group "$VIP" $V6 && service http 'port = 80' && server r1 && server6 r1)
-expect_eq "tables that are left" "$(on r1 nft list tables | grep -c lvs-agent-local)" 0
+# Its tables stay until they have forgotten its calls, and it looks at them every 10 s.
+on r1 nft "flush set ip lvs-agent-local-$(address r1) flows; flush set ip6 lvs-agent-local-2001.db8..21 flows"
+expect "no tables are left" wait_until 12 eval '! on r1 nft list tables | grep -q lvs-agent-local'

@@ -82,8 +82,15 @@ const STALE: &str = "stale";
 const SERVER: &str = "server";
 const UNSWAPPED: &str = "unswapped";
 const TO_SERVICE: SetKey = &[Daddr, L4Proto, Dport];
-const SETS: [(&str, SetKey); 3] =
-    [(SERVICES, TO_SERVICE), (RELAY, &[Saddr]), (DETOURS, &[Saddr, Daddr])];
+/// Also the empty ones are declared, because a table that loses a set is replaced, without its flows.
+const SETS: [(&str, SetKey); 6] = [
+    (SERVICES, TO_SERVICE),
+    (RELAY, &[Saddr]),
+    (DETOURS, &[Saddr, Daddr]),
+    (OWN, TO_SERVICE),
+    (AWAY, TO_SERVICE),
+    (SERVER, &[Daddr]),
+];
 /// The key of a flow: VIP, protocol, the service's port and the client's.
 const REQUEST: SetKey = &[Daddr, L4Proto, Dport, Sport];
 const RESPONSE: SetKey = &[Saddr, L4Proto, Sport, Dport];
@@ -131,6 +138,7 @@ impl LocalClients {
     pub fn table(&self, own: IpAddr) -> (TableId, Table) {
         let id = TableId(TablePurpose::LocalClients(own), Family::from_address(&own));
         let mut table = id.empty_table();
+        table.fill_sets(&SETS, &self.elements(own));
         if self.is_nat_server {
             add_return(&mut table, own);
         }
@@ -140,11 +148,7 @@ impl LocalClients {
         if self.services.is_empty() {
             return (id, table);
         }
-        table.fill_sets(&SETS, &self.elements());
         let has_own = !self.own.is_empty();
-        if has_own {
-            table.fill_sets(&[(OWN, TO_SERVICE), (AWAY, TO_SERVICE)], &self.elements());
-        }
         let flows =
             Dynamic { size: Some(MAX_FLOWS), timeout: Some(IDLE_TIMEOUT), ..Dynamic::default() };
         table.dynamic_set(FLOWS, REQUEST, flows);
@@ -166,8 +170,9 @@ impl LocalClients {
         (id, table)
     }
 
-    fn elements(&self) -> Vec<(&'static str, Element)> {
+    fn elements(&self, own: IpAddr) -> Vec<(&'static str, Element)> {
         let mut elements = Vec::from_iter(self.relay.map(|relay| (RELAY, vec![relay.into()])));
+        elements.extend(self.is_nat_server.then(|| (SERVER, vec![own.into()])));
         for &(protocol, vip) in &self.services {
             elements.push((SERVICES, vec![vip.ip().into(), protocol.into(), vip.port().into()]));
         }
@@ -266,7 +271,6 @@ fn add_stale(table: &mut Table, ports: &[SocketAddr]) {
 fn add_return(table: &mut Table, own: IpAddr) {
     let none: IpAddr =
         if own.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    table.fill_sets(&[(SERVER, &[Daddr])], &[(SERVER, vec![own.into()])]);
     let hide = vec![Oif.is_not(LOOPBACK_INDEX), is_in(&[Daddr], SERVER), Daddr.set(none)];
     table.chain("return", TRANSLATED, vec![hide]);
     table.chain("return-routed", AFTER_TRANSLATED, vec![vec![Daddr.is(none), Daddr.set(own)]]);
