@@ -92,7 +92,11 @@ async fn oversized_request_is_refused_unread_and_not_echoed() {
     let mut stream = UnixStream::connect(dir.socket()).await.unwrap();
     stream.write_all(post(MAX_REQUEST_BYTES + 1, "").as_bytes()).await.unwrap();
     let mut status = [0; 12];
-    stream.read_exact(&mut status).await.unwrap();
+    // The server gives the body a moment to arrive.
+    tokio::select! {
+        read = stream.read_exact(&mut status) => assert_eq!(read.unwrap(), status.len()),
+        () = lvs_base::io::test_clock::pass(std::time::Duration::from_mins(1)) => panic!("no response"),
+    }
     assert_eq!(&status, b"HTTP/1.1 413");
     let body = format!(r#"{{"server": "{}", "change": "drain"}}"#, "x".repeat(100_000));
     assert!(raw(&dir.socket(), &post(body.len(), &body)).await.len() < 20_000);
