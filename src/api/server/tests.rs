@@ -95,7 +95,7 @@ async fn oversized_request_is_refused_unread_and_not_echoed() {
     // The server gives the body a moment to arrive.
     tokio::select! {
         read = stream.read_exact(&mut status) => assert_eq!(read.unwrap(), status.len()),
-        () = lvs_base::io::test_clock::pass(std::time::Duration::from_mins(1)) => panic!("no response"),
+        () = test_clock::pass(Duration::from_mins(1)) => panic!("no response"),
     }
     assert_eq!(&status, b"HTTP/1.1 413");
     let body = format!(r#"{{"server": "{}", "change": "drain"}}"#, "x".repeat(100_000));

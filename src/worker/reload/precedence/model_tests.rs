@@ -40,7 +40,7 @@ struct Facts {
     booted_with: Option<u16>,
     /// Somebody has written its file since that was last in force.
     is_written: bool,
-    /// Nobody has written its file since its last boot.
+    /// Since its last boot, nobody has written its file or put it in force.
     is_untouched: bool,
 }
 
@@ -194,6 +194,7 @@ impl Site {
         if in_force != Some(file) {
             return;
         }
+        facts.is_untouched = false;
         let place = self.history.len() - 1;
         let is_new = facts.loaded.last().is_none_or(|(last, _)| *last != file);
         if is_new && is_on_trial {

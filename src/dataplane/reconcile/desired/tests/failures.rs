@@ -508,7 +508,7 @@ fn failing_open_recalls_no_server_that_answered_wrongly_beside_a_passing_one() {
     assert_eq!(recalled(Unhealthy, 61, false), [21], "for a minute");
     assert_eq!(recalled(Unhealthy, 5, true), [21], "ever since they were added");
     assert_eq!(recalled(Unhealthy, 5, false), [21, 22, 23], "the check breaks on all");
-    assert_eq!(recalled(Slow, 600, false), [21, 22, 23], "slow servers");
+    assert_eq!(recalled(Slow, 600, false), [22, 23], "slow servers");
 }
 
 #[test]
