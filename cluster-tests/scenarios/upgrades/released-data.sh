@@ -54,7 +54,7 @@ start_on() {
   expect "$1: the configuration" has_configuration "$newest"
   expect "$1: members and drains" has_members "$newest"
   expect "$1: tokens and identities" has_tokens "$newest"
-  expect "$1: a change is accepted" show_output on d1 lvs-agent drain http/r1
+  expect "$1: a change is accepted" show_output on d1 lvs-agent drain --yes http/r1
   for host in d1 r1; do
     stop-agent $host && on $host lvs-agent withdraw >/dev/null 2>&1 || give_up "$host is not cleaned up"
   done
