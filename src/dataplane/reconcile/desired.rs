@@ -479,10 +479,15 @@ fn belongs_here(input: &DesiredInput<'_>, service: &Service, key: &ServiceKey) -
 fn is_only_in_transit(input: &DesiredInput<'_>) -> bool {
     let is_transient = |service: &Service| {
         local_servers(input, service).any(|own| own.forward.needs_vip())
-            && input.ownership.get(&service.vip).is_some_and(|holding| !holding.is_held())
+            && is_standby_for(input, service)
     };
     !input.in_transit.is_empty()
         && input.state.rules.services.values().all(|service| is_transient(service))
+}
+
+/// Returns true if this node is a director of the service's VIP, and does not hold it.
+fn is_standby_for(input: &DesiredInput<'_>, service: &Service) -> bool {
+    input.ownership.get(&service.vip).is_some_and(|holding| !holding.is_held())
 }
 
 /// Returns true if the server is this director itself. A sorry server on a loopback address is

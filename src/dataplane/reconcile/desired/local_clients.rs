@@ -4,7 +4,9 @@
 //! respond to themselves. A real server also needs a way out for the services that it does not run,
 //! and for its own while it is out of rotation.
 
-use super::{Desired, DesiredInput, is_local, local_servers, own_server, service_keys};
+use super::{
+    Desired, DesiredInput, is_local, is_standby_for, local_servers, own_server, service_keys,
+};
 use crate::kernel::{
     Family, ServiceKey,
     nftables::{
@@ -94,8 +96,7 @@ pub(super) fn add(input: &DesiredInput<'_>, desired: &mut Desired) {
 /// This director's addresses as a NAT server of a VIP that it does not have.
 fn nat_servers(input: &DesiredInput<'_>) -> Vec<IpAddr> {
     let services = input.state.rules.services.values();
-    let of_others = services
-        .filter(|service| input.ownership.get(&service.vip).is_some_and(|of| !of.is_held()));
+    let of_others = services.filter(|service| is_standby_for(input, service));
     let servers = of_others.flat_map(|service| local_servers(input, service));
     servers.filter(|server| server.forward.is_nat()).map(|server| server.address).collect()
 }
@@ -114,7 +115,7 @@ fn ways<'a>(
                 server.port.is_none_or(|own| own == port) && own_server::is_here(input, server)
             })
         };
-        let is_standby = input.ownership.get(&service.vip).is_some_and(|of| !of.is_held());
+        let is_standby = is_standby_for(input, service);
         let mut is_away = BTreeMap::new();
         for key in service_keys(&input.state, service) {
             let ServiceKey::Address { protocol, address, port } = key else { continue };

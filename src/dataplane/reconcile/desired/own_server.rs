@@ -17,7 +17,7 @@ pub(super) fn is_here(input: &DesiredInput<'_>, server: &RealServer) -> bool {
 }
 
 /// True if a check selects whether this machine gets the service's clients.
-pub(super) fn follows_role(input: &DesiredInput<'_>, service: &Service) -> bool {
+fn follows_role(input: &DesiredInput<'_>, service: &Service) -> bool {
     service.servers.values().any(|server| service.selects_role(server) && is_here(input, server))
 }
 
