@@ -20,7 +20,7 @@ const HICCUP_DIVISOR: u32 = 5;
 pub struct Lasting<K> {
     /// The periods within the window, oldest first.
     periods: BTreeMap<K, Vec<Period>>,
-    /// What held at the last observation.
+    /// The keys that were present at the last observation.
     present: BTreeSet<K>,
 }
 

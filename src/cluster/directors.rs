@@ -250,10 +250,11 @@ impl<'a> Directors<'a> {
             // A director that cannot be heard may have been promoted.
             let has_only_standbys = |group: &VipGroup| {
                 let names = self.state.directors().map(|node| &node.name);
-                let mut others = names.filter(|of| *of != me && !self.is_stale(of, &group.name));
-                others.all(|of| {
-                    !matches!(self.unable(of, group), None | Some(Unable::Unreachable))
-                        && self.with_role(group).all(|node| node != of)
+                let mut others =
+                    names.filter(|name| *name != me && !self.is_stale(name, &group.name));
+                others.all(|other| {
+                    !matches!(self.unable(other, group), None | Some(Unable::Unreachable))
+                        && self.with_role(group).all(|node| node != other)
                 })
             };
             return is_holder && groups().all(has_only_standbys);

@@ -20,7 +20,7 @@ use std::{collections::BTreeMap, time::Duration};
 /// A starting node waits this long for the other directors, whose records may be newer.
 const FIRST_GOSSIP_TIME: Duration = Duration::from_secs(2);
 
-/// What a node knows about the contenders of all roles.
+/// The inputs from which a node finds the contenders for each role.
 #[derive(Clone, Copy)]
 pub struct RoleInputs<'a> {
     pub me: &'a NodeName,
@@ -44,7 +44,7 @@ pub struct Contest {
     detection_time: Duration,
 }
 
-/// What this node may record.
+/// The changes that this node may make to a record.
 #[derive(PartialEq, Eq, Debug)]
 enum Author {
     Nothing,

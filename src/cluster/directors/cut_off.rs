@@ -26,7 +26,7 @@ pub fn cut_off<'a>(
     group: &'a VipGroup,
 ) -> Option<CutOff<'a>> {
     let own = view.nodes.get(director).filter(|own| own.live)?;
-    let tests_reception = !group.vrrp.as_ref().is_some_and(|of| of.dont_track_primary);
+    let tests_reception = !group.vrrp.as_ref().is_some_and(|vrrp| vrrp.dont_track_primary);
     if !tests_reception || !state.is_director(director) || !has_evidence(own) {
         return None;
     }

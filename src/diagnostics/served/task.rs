@@ -51,7 +51,7 @@ pub struct ServedInputs {
     pub found: watch::Receiver<Observations>,
 }
 
-/// What this director's own clients excuse.
+/// The failures that this director ignores because its clients are served.
 #[derive(Clone, PartialEq, Eq, Default)]
 struct Excused {
     servers: BTreeSet<Target>,

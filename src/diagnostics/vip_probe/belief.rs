@@ -26,7 +26,7 @@ pub(super) struct FailureFacts<'a> {
     pub failure: &'a ProbeFailure,
     /// The probe has passed earlier, through any director.
     pub passed_before: bool,
-    /// What the holder sees. `None` for the first second of a failure.
+    /// The holder's evidence. `None` for the first second of a failure.
     pub evidence: Option<HolderEvidence>,
     /// Another prober has no complaint.
     pub is_disputed: bool,

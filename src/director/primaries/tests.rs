@@ -118,7 +118,7 @@ fn stale_servers_stay_out_and_other_primaries_are_served() {
     for seed in 0..500 {
         let random = &mut StdRng::seed_from_u64(seed);
         let (mut site, mut model) = (Site::new(), Model::default());
-        // What each database is when it runs, and the seconds until it runs again.
+        // Each database's role while it runs, and the seconds until it runs again.
         let mut roles = [Claims, Standby, Standby];
         let mut absent = [0_u32; 3];
         for _ in 0..200 {

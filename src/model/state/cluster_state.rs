@@ -120,7 +120,7 @@ pub struct ClusterState {
     /// The servers that a rollback has returned to weight 0. They stay out of IPVS.
     #[serde(default, skip_serializing_if = "is_default")]
     pub evicted: BTreeSet<Target>,
-    /// What each director has reported of its `cluster_file`.
+    /// Each director's record of its `cluster_file`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub files: BTreeMap<NodeName, FileRecord>,
 }

@@ -1,5 +1,5 @@
-//! What the cluster knows of each director's `cluster_file`. The state has it, and not the
-//! director's disk, so that no full, lost or restored disk makes an old file look like an edit.
+//! The records of each director's `cluster_file`. They are replicated, so that a full, lost or
+//! restored disk cannot make an old file look like an edit.
 
 use crate::Level;
 use serde::{Deserialize, Serialize};

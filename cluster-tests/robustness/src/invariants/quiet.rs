@@ -19,7 +19,7 @@ use std::time::Duration;
 /// The duration of loss and jitter.
 const SPELL: Duration = Duration::from_secs(20);
 const CALM: Duration = Duration::from_secs(10);
-/// So many moves of a group are worth a warning, even if they were harmless.
+/// The number of moves that justifies a warning, even if they were harmless.
 const FLAPPING: usize = 3;
 
 /// Opens connections, plays the noise, and judges after the calm that follows.

@@ -153,7 +153,9 @@ impl ServiceCache {
             DrainOf::Failed(target) => {
                 let Some(service_plan) = self.plans.get_mut(&target.service) else { return };
                 let decisions = service_plan.decisions.iter_mut();
-                decisions.filter(|of| of.target == *target).for_each(|of| of.drain = None);
+                decisions
+                    .filter(|decision| decision.target == *target)
+                    .for_each(|decision| decision.drain = None);
                 service_plan.expires = Some(now);
             }
             DrainOf::Removed(service, endpoint) => {

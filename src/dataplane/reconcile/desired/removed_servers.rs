@@ -8,7 +8,7 @@ use lvs_model::{
 };
 use std::{cell::LazyCell, collections::BTreeSet, net::SocketAddr};
 
-/// What a director does with the removed servers of one service.
+/// A director's plan for the removed servers of one service.
 #[derive(Default)]
 pub(super) struct RemovedServers {
     /// Those that leave IPVS before their drain ends, because their clients would not move otherwise.

@@ -31,7 +31,7 @@ struct OwnedRecord {
     added_to_lo: Option<BTreeSet<IpAddr>>,
 }
 
-/// What a real server sets up at its next boot. It outlasts a withdrawal.
+/// The kernel state that a real server sets up at its next boot, even after a withdrawal.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct BootRecord {
     /// The VIPs that this node last served from `lo`.

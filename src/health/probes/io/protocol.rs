@@ -34,7 +34,7 @@ const DELAYED_LOGIN: &str = "the server delays refused logins: set `user`";
 const ONLY_PORT: &str =
     "only the port is tested, since the server delays refused logins: set `user`";
 
-/// What a checker has learnt from its logins to one server without `user`.
+/// The history of a checker's logins to one server without `user`.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 struct Logins {
     /// See [`ProbeParams::user_name_index`].
