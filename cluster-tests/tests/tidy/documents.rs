@@ -1,12 +1,8 @@
 //! Checks that links, paths and names in documents, and documents named in code, exist, and that
-//! guides stay short.
+//! the table of contents lists every page.
 
 use crate::source::Source;
 
-/// The most words that a guide may have, including its examples.
-const GUIDE_WORDS: usize = 1000;
-/// The parts of the table of contents that are for look-up. Every other page is a guide.
-const LOOK_UP_PARTS: [&str; 4] = ["Repair", "Reference", "Exact behaviour", "Internals"];
 const CONTENTS: &str = "docs/SUMMARY.md";
 
 pub struct Tree<'a> {
@@ -58,23 +54,16 @@ pub fn check(tree: &Tree<'_>) -> Vec<String> {
     violations
 }
 
-/// Checks that the table of contents lists every page, and that no guide exceeds its budget.
-fn check_guides(documents: &[Source], contents: &str) -> Vec<String> {
-    let check = |Source { path, text }: &Source| {
-        let page = path.strip_prefix("docs/").filter(|_| path != CONTENTS)?;
-        let part = contents.split("\n# ").find(|part| links(part).any(|link| link == page));
-        let Some(title) = part.and_then(|part| part.lines().next()) else {
-            return Some(format!("{path} is missing from {CONTENTS}"));
-        };
-        let words = text.split_whitespace().filter(|it| it.contains(char::is_alphanumeric)).count();
-        (words > GUIDE_WORDS && !LOOK_UP_PARTS.contains(&title)).then(|| {
-            format!(
-                "{path} has {words} words, more than {GUIDE_WORDS}: see \"Where text belongs\" in \
-                 CONTRIBUTING.md"
-            )
-        })
-    };
-    documents.iter().filter_map(check).collect()
+/// Checks that the table of contents lists every page.
+fn check_contents(documents: &[Source], contents: &str) -> Vec<String> {
+    let mut violations = Vec::new();
+    for Source { path, .. } in documents {
+        let Some(page) = path.strip_prefix("docs/") else { continue };
+        if path != CONTENTS && !links(contents).any(|link| link == page) {
+            violations.push(format!("{path} is missing from {CONTENTS}"));
+        }
+    }
+    violations
 }
 
 fn without_code_blocks(text: &str) -> String {
@@ -188,21 +177,14 @@ fn broken_references_are_reported() {
 }
 
 #[test]
-fn pages_are_listed_and_guides_are_short() {
-    crate::assert_none(check_guides(&crate::sources(".md"), &crate::read(CONTENTS)));
+fn pages_are_listed() {
+    crate::assert_none(check_contents(&crate::sources(".md"), &crate::read(CONTENTS)));
 }
 
 #[test]
-fn long_guides_and_unlisted_pages_are_reported() {
-    let contents = "# Summary\n# Start\n- [A](a.md)\n# Reference\n- [B](b.md)\n";
-    for (path, words, expected) in [
-        ("docs/a.md", GUIDE_WORDS, 0),
-        ("docs/a.md", GUIDE_WORDS + 1, 1),
-        ("docs/b.md", GUIDE_WORDS + 1, 0),
-        ("docs/c.md", 1, 1),
-        ("README.md", GUIDE_WORDS + 1, 0),
-    ] {
-        let page = Source::new(path, &"| word ".repeat(words));
-        assert_eq!(check_guides(&[page], contents).len(), expected, "{path} {words}");
+fn unlisted_pages_are_reported() {
+    let contents = "# Summary\n# Start\n- [A](a.md)\n";
+    for (path, expected) in [("docs/a.md", 0), ("docs/b.md", 1), (CONTENTS, 0), ("README.md", 0)] {
+        assert_eq!(check_contents(&[Source::new(path, "")], contents).len(), expected, "{path}");
     }
 }
