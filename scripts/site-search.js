@@ -15,10 +15,12 @@ const SEARCHES_BY_PAGE = {
     "send from VIP",
   ],
   databases: ["Patroni"],
-  dns: ["DNS", "DNS on TCP and UDP"],
   install: ["uninstall"],
   reload: ["reload"],
-  schedulers: [
+  "server-failures": ["backup server", "maintenance page"],
+  services: [
+    "DNS",
+    "DNS on TCP and UDP",
     "scheduler",
     "choosing a scheduler",
     "round robin",
@@ -26,8 +28,7 @@ const SEARCHES_BY_PAGE = {
     "session affinity",
     "persistence",
   ],
-  "server-failures": ["backup server", "maintenance page"],
-  troubleshooting: ["split brain", "both MASTER"],
+  troubleshooting: ["split brain", "both MASTER", "hook did not run"],
 };
 
 /** Loads one of the site's scripts, whose names end in a hash. */

@@ -14,7 +14,7 @@
 //! - `exit`: the exit code and message with which a command reports an error.
 //! - `formats`: the protocol and storage versions of this build.
 //!
-//! docs/api.md describes the API for users.
+//! docs/automation.md describes the API for users.
 
 mod access;
 mod change;

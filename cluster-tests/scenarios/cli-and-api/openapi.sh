@@ -4,7 +4,7 @@
 # lab: --cluster none --packages /usr/bin/jsonschema:python3-jsonschema,openssl:openssl -- forms two clusters and calls every route
 . "$(dirname "$0")/../lib.sh"
 
-manual=$(readlink -f "$(dirname "$0")/../../../docs/api.md")
+manual=$(readlink -f "$(dirname "$0")/../../../docs/automation.md")
 cd "$SCRATCH" || exit 1
 setting d1 '[api]' 'listen = "10.0.0.11:7443"'
 form-cluster --hosts d1,d2,r1,r2 || give_up "no cluster"

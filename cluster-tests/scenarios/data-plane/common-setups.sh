@@ -33,7 +33,7 @@ expect "the real servers return" wait_until 15 gives "r1 r2" fetch
 
 echo "== Idle connections"
 expect "the default is 900 s" grep -q ': 900 ' <(on d1 ipvsadm -L --timeout)
-apply_services < <(example server-failures 'A sorry' toml && example common-setups Idle toml)
+apply_services < <(example server-failures 'A sorry' toml && example services Idle toml)
 start idle on c probe tcp "$VIP:80" --connections 1 --every 60000 --for 60
 lasts_hours() { on "$(holder)" ipvsadm -Lnc | grep -qE "^TCP 1(79|80):.*ESTABLISHED +$(address c):"; }
 expect "IPVS keeps an idle connection for three hours" wait_until 5 lasts_hours
@@ -76,12 +76,12 @@ apply_services < <(example server-failures 'A sorry' toml)
 pause() { pause_machines "$2" "$1" && sleep 3; }
 active=$(holder) && pause "$active" 1
 expect "by default, a pause of 1 s moves the VIP" holds "$(other "$active")"
-expect "the profile changes" show_output on d1 sh -ec "$(example common-setups Paused sh)"
+expect "the profile changes" show_output on d1 sh -ec "$(example failover Paused sh)"
 on d1 lvs-agent switchover web --to d1 --wait && pause d1 1
 expect "with wan, the VIP stays" holds d1
 start probe on c probe http "http://$VIP/" --every 50 --for 120
-expect "maintenance begins" on d2 sh -c "$(example common-setups Paused sh 2 | head -n 1)"
+expect "maintenance begins" on d2 sh -c "$(example failover Paused sh 2 | head -n 1)"
 pause d1 4
-expect "maintenance ends" on d2 sh -c "$(example common-setups Paused sh 2 | tail -n 1)"
+expect "maintenance ends" on d2 sh -c "$(example failover Paused sh 2 | tail -n 1)"
 end probe && collect probe
 expect_eq "failed requests around a long pause" "$(value failed "$LINE")" 0

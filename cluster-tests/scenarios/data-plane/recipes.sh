@@ -15,10 +15,10 @@ servers_by_client() {
 }
 clients_stick() { [[ $(servers_by_client) =~ ^(r[12] ?){4}$ ]]; }
 shares() { fetch | sort | uniq -c | xargs; }
-schedule() { show_output on d1 sh -c "$(example schedulers Choose sh | sed "s/=rr/=$1/")" || give_up "$1 is refused"; }
+schedule() { show_output on d1 sh -c "$(example services Choose sh | sed "s/=rr/=$1/")" || give_up "$1 is refused"; }
 
 echo "== Schedulers"
-apply_services < <(example schedulers Choose toml)
+apply_services < <(example services Choose toml)
 # VIP probes take turns too, so a round may have to be repeated.
 expect "wrr follows the weights" wait_until 10 gives "6 r1 2 r2" shares
 schedule rr
@@ -47,10 +47,10 @@ for host in r1 r2; do
     'chroot: ""' 'username: ""' 'pidfile: ""' "local-data: 'example.org A $(address $host)'" >"$SCRATCH/$host.conf"
   start dns-$host on $host unbound -d -c "$SCRATCH/$host.conf"
 done
-apply_services < <(example dns 'DNS on' toml)
+apply_services < <(example services 'DNS on' toml)
 flows() { for port in "$@"; do on c dig +short +time=1 +tries=1 -b "$(address c)#$port" "@$VIP" example.org; done; }
 # queries LINES: runs these lines of the page's commands three times.
-queries() { for _ in 1 2 3; do on c sh -c "$(example dns 'DNS on' sh | sed -n "$1p")"; done; }
+queries() { for _ in 1 2 3; do on c sh -c "$(example services 'DNS on' sh | sed -n "$1p")"; done; }
 expect "both servers answer by UDP" wait_until 10 gives "10.0.0.21 10.0.0.22" flows 700{1..4}
 expect "both servers answer by TCP" wait_until 10 gives "10.0.0.21 10.0.0.22" queries /+tcp/
 end dns-r1
@@ -59,15 +59,15 @@ expect "so do new queries by both protocols" wait_until 8 gives 10.0.0.22 querie
 end dns-r2
 
 echo "== Sticky sessions across ports"
-for host in d1 d2; do example schedulers Persistence text | on $host nft -f -; done
+for host in d1 d2; do example services Persistence text | on $host nft -f -; done
 for host in r1 r2; do start https-$host on $host web $host 443; done
-apply_services < <(example schedulers Persistence toml)
+apply_services < <(example services Persistence toml)
 PORTS='80 443' expect "each client has one server on both ports" clients_stick
 end https-r1 https-r2
 for host in d1 d2; do on $host nft delete table inet web-mark; done
 
 echo "== Sticky sessions"
-apply_services < <(example schedulers Sticky toml && echo '[ipvs.sync]')
+apply_services < <(example services Sticky toml && echo '[ipvs.sync]')
 wait_until 40 both sends_to r1 && wait_until 40 both sends_to r2 || give_up "the servers do not return"
 expect "each client has one server" clients_stick
 before=$(servers_by_client)

@@ -5,7 +5,7 @@
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/many-servers.sh"
 
-# All checkers together send at most five probes per interval (docs/health-check-details.md).
+# All checkers together send at most five probes per interval (docs/server-failures.md).
 BUDGET=5 SPAN=$(short_or_long 10 2)
 many_servers "$(short_or_long 200 5000)" d1 d2 r1 r2 r3
 form-cluster --hosts d1,d2,r1,r2,r3 "$SCRATCH/none.toml" || give_up "no cluster"

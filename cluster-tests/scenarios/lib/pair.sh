@@ -3,10 +3,10 @@
 
 PAGE=$(dirname "${BASH_SOURCE[0]}")/../../../docs/two-nodes.md
 # block FIRST_LINE [HEADING]: prints the page's first code block that starts with this line, after
-# the heading if one is given, with the real token. docs/pair-operations.md continues the page.
+# the heading if one is given, with the real token.
 block() {
   awk -v first="$1" -v heading="${2:-}" '$0 == heading { heading = "" } heading == "" && $0 == first { found = 1 }
-    found && /^```/ { exit } found' "$PAGE" "${PAGE%/*}/pair-operations.md" | sed "s/lvs1_\.\.\./${TOKEN:-}/"
+    found && /^```/ { exit } found' "$PAGE" | sed "s/lvs1_\.\.\./${TOKEN:-}/"
 }
 as_lab() { sed 's/lb\([12]\)/d\1/g'; }
 ports_file() { block '# cluster.toml' '### Named ports' | as_lab; }

@@ -8,7 +8,7 @@
 . "$(dirname "$0")/../lib/systemd.sh"
 . "$(dirname "$0")/../lib/takeover.sh"
 
-PAGES=("$(dirname "$0")"/../../../docs/{from-keepalived,keepalived-keywords}.md)
+PAGES=("$(dirname "$0")"/../../../docs/{from-keepalived,import}.md)
 # block FIRST_LINE: prints the code block that starts with this line.
 block() { awk -v first="$1" '$0 == first { found = 1 } found && /^```/ { exit } found' "${PAGES[@]}"; }
 # follow HOST FIRST_LINE: runs such a block on the host, with the real token.

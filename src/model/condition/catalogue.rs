@@ -152,7 +152,7 @@ catalogue! {
         effect: SomeFail,
         causes: [],
         severities: [Warning],
-        explanation: "[most servers are slow](health-check-details.md#when-most-servers-fail), and \
+        explanation: "[most servers are slow](server-failures.md#when-most-servers-fail), and \
             `fail_open` or `floor` keeps them in rotation",
     }
     ServiceStarting = "service_starting" {
@@ -262,7 +262,7 @@ catalogue! {
         causes: [],
         severities: [Warning],
         explanation: "a NAT server's kernel rejects nftables, so it routes responses by source \
-            port: see [limits](limits.md)",
+            port: see [the return path](forwarding.md#the-return-path)",
     }
     NatReturnWithoutConntrack = "nat_return_without_conntrack" {
         topic: Services,
@@ -607,7 +607,7 @@ catalogue! {
         causes: [&[(VipUnheld, UnannouncedGroups)]],
         severities: [Warning],
         explanation: "no packet arrives by an announced route, not even a [route \
-            probe](anycast-details.md#evidence)",
+            probe](anycast.md#unused-routes)",
     }
     BgpDaemonUnasked = "bgp_daemon_unasked" {
         topic: Bgp,
@@ -623,7 +623,7 @@ catalogue! {
         causes: [&[(VipUnheld, UnannouncedGroups)]],
         severities: [Info],
         explanation: "a firewall or rate limit stops a director's [probes of its own \
-            services](anycast-details.md#service-probes)",
+            services](anycast.md#service-probes)",
     }
     BgpNeighborMissing = "bgp_neighbor_missing" {
         topic: Bgp,
@@ -723,7 +723,7 @@ catalogue! {
         rating: "warning; critical on an active director",
         explanation: "the kernel rejects a change that the configuration needs; a warning if it \
             keeps connections after a [change of \
-            method](forwarding-details.md#changing-the-method)",
+            method](forwarding.md#changing-the-method)",
         lead: "clients of {} may fail",
     }
     CapabilityMissing = "capability_missing" {
@@ -807,7 +807,7 @@ catalogue! {
         severities: [Critical, Warning],
         rating: "warning; critical if the VIP stays",
         explanation: "a `[[track]]` of the node fails, whatever its weight, and selects no role. \
-            It is critical once a [track of a port](command-details.md#tracks-of-a-port) has \
+            It is critical once a [track of a port](commands.md#tracks-of-a-port) has \
             failed on the active director for 5 s, or a track with `selects_role` has had no \
             answer on that director. It also warns of a track that fails intermittently, or \
             gets no UDP reply from the VIP",

@@ -14,7 +14,7 @@
 //!
 //! The state follows from the history, so every level with a history has it. The director that
 //! receives a request asks here, and the command that it then proposes holds only for the revision
-//! that it saw. docs/change-details.md has the table of commands and states.
+//! that it saw. docs/internals/revisions.md has the table of commands and states.
 
 use super::{
     cluster_state::ClusterState,

@@ -66,7 +66,7 @@ catalogue! {
         VIP_UP = gauge "lvs_vip_up" ["vip"]
             "1 if a director, or another VRRP router, holds the group.";
         VIP_RATING = gauge "lvs_vip_rating" ["vip"]
-            "The group's [rating](monitoring-details.md#ratings): 0 for ok or paused, 1 for \
+            "The group's [rating](monitoring.md#ratings): 0 for ok or paused, 1 for \
              warning, 2 for critical.";
         VIP_ACTIVE = gauge "lvs_vip_active" ["vip", "director"]
             "1 if the director holds the group, or gets its traffic by BGP.";
@@ -98,7 +98,7 @@ catalogue! {
         SERVICE_SERVERS = gauge "lvs_service_servers" ["service", "state"]
             "Servers `in` and `out` of rotation.";
         SERVICE_RATING = gauge "lvs_service_rating" ["service"]
-            "The service's [rating](monitoring-details.md#ratings): 0 for ok or paused, 1 for \
+            "The service's [rating](monitoring.md#ratings): 0 for ok or paused, 1 for \
              warning, 2 for critical.";
         SERVICE_VIP_PROBE = gauge "lvs_service_vip_probe" ["service", "state"]
             "1 for the current [VIP probe](probes.md#vip-probes) result: `passing`, \
@@ -109,7 +109,7 @@ catalogue! {
             "1 if the server is healthy, is a standby or has no check; absent until the first \
              verdict.";
         SERVER_RATING = gauge "lvs_server_rating" ["service", "server"]
-            "The server's [rating](monitoring-details.md#ratings): 0 for ok or paused, 1 for \
+            "The server's [rating](monitoring.md#ratings): 0 for ok or paused, 1 for \
              warning, 2 for critical. Only directors and witnesses report it.";
         SERVER_IN_ROTATION = gauge "lvs_server_in_rotation" ["service", "server"]
             "1 if the server is in rotation.";
@@ -182,7 +182,7 @@ catalogue! {
         PEER_REACHABLE = gauge "lvs_peer_reachable" ["node", "roles"]
             "1 if this node receives that member's heartbeat.";
         NODE_RATING = gauge "lvs_node_rating" ["node"]
-            "A member's [rating](monitoring-details.md#ratings): 0 for ok or paused, 1 for \
+            "A member's [rating](monitoring.md#ratings): 0 for ok or paused, 1 for \
              warning, 2 for critical. A real server reports only its own.";
         GOSSIP_LOST_MESSAGES = counter "lvs_gossip_lost_messages_total" ["reason"]
             "Gossip messages that stayed `unsent`, or arrived `invalid`.";

@@ -76,7 +76,7 @@ impl Period {
     }
 }
 
-/// The exceptions of docs/change-details.md, docs/two-nodes.md and docs/anycast-details.md.
+/// The exceptions of docs/operations.md, docs/two-nodes.md and docs/anycast.md.
 fn may_break_connections(run: &Run, group: Group) -> bool {
     let believed = run.ledger.believed.group(group);
     run.ends_connections

@@ -13,7 +13,7 @@ use crate::{
 use anyhow::Result;
 use std::time::Duration;
 
-/// docs/health-check-details.md promises a usable pool within 15 s. Requests show it a bit later.
+/// docs/server-failures.md promises a usable pool within 15 s. Requests show it a bit later.
 const RECOVERY: Duration = Duration::from_secs(20);
 /// An outage that the manual allows is judged for its truth after this long.
 const LASTING: Duration = Duration::from_secs(6);

@@ -20,7 +20,7 @@ use std::{
     sync::Arc,
 };
 
-/// The recovery bound with default check settings (docs/health-check-details.md).
+/// The recovery bound with default check settings (docs/server-failures.md).
 const RECOVERS: Millis = 15_000;
 
 /// Every member reports all VIPs as ready.

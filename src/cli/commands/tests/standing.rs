@@ -1,4 +1,4 @@
-//! Runs the table of docs/change-details.md: every command in every state of the last change.
+//! Runs the table of docs/internals/revisions.md: every command in every state of a change.
 
 use super::{STEP, WEB, exit};
 use crate::Exit;

@@ -46,7 +46,7 @@ pub(super) fn keys() -> Vec<Key> {
         Key::new("arp_limit", any_of([integer(0..=0), integer(15..=65535)]))
             .if_absent("15 with up to two IPv4 VIPs, else 0")
             .about(
-                "The switch's [limit of ARP frames](failover-details.md#arp-rate-limits) a \
+                "The switch's [limit of ARP frames](failover.md#arp-rate-limits) a \
                  second, which the agent keeps to on each interface: 15 to 65535, or 0 for none.",
             ),
         Key::new("withhold_refusals", switch()).default(true).about(
@@ -78,7 +78,7 @@ pub(super) fn keys() -> Vec<Key> {
         ),
         Key::new("secret_dirs", list(text())).default(json!([])).about(
             "Directories besides `/etc/lvs-agent/check-secrets` from which health checks may read \
-             [passwords and keys](check-types.md#files-that-checks-may-read).",
+             [passwords and keys](health-checks.md#files-that-checks-may-read).",
         ),
         Key::new("log", text()).default("info").about(
             "The log level: `off`, `error`, `warn`, `info`, `debug` or `trace`, or a \

@@ -105,7 +105,7 @@ fn common() -> Vec<Key> {
             .about("Also [check the VIP](probes.md#in-path-checks) on the server."),
         Key::new("selects_role", switch()).default(false).about(
             "Servers that fail this check are [healthy \
-             standbys](health-checks.md#primary-and-standbys). Only the primary gets clients, and \
+             standbys](databases.md). Only the primary gets clients, and \
              a replaced one stays out.",
         ),
     ]
@@ -128,7 +128,7 @@ fn connection() -> Vec<Key> {
 fn step() -> Vec<Key> {
     vec![
         Key::new("send", text_or_file()).about(
-            "Send text, or a [secret file](check-types.md#credentials) given as `{ file = \
+            "Send text, or a [secret file](health-checks.md#credentials) given as `{ file = \
              \"NAME\" }`.",
         ),
         Key::new("send_hex", text()).about("Send bytes, such as `\"e3 00 04 fa\"`."),
@@ -164,7 +164,7 @@ fn request() -> Vec<Key> {
         Key::new("method", text()).default("GET").about("The request method."),
         Key::new("headers", map(text_or_file())).about(
             "Further headers, by name. A value may be a [secret \
-             file](check-types.md#credentials) given as `{ file = \"NAME\" }`, which the script finds in `$LVS_SECRET_N`.",
+             file](health-checks.md#credentials) given as `{ file = \"NAME\" }`, which the script finds in `$LVS_SECRET_N`.",
         ),
         Key::new("send", text_or_file())
             .about("The request body, up to 4096 bytes, or a secret file."),
@@ -205,7 +205,7 @@ fn protocols() -> Vec<Key> {
              DN), `radius`, `mysql` and `postgresql`.",
         ),
         Key::new("password_file", text()).about(
-            "A [file on every checker](check-types.md#credentials) with the password of \
+            "A [file on every checker](health-checks.md#credentials) with the password of \
              `user` in its first line. `redis` also takes it without `user`.",
         ),
         Key::new("secret_file", text())
@@ -271,7 +271,7 @@ fn script() -> Vec<Key> {
              its agent.toml.",
         ),
         Key::new("args", list(text_or_file())).default(json!([])).about(
-            "The script's arguments. Each may be a [secret file](check-types.md#credentials) \
+            "The script's arguments. Each may be a [secret file](health-checks.md#credentials) \
              given as `{ file = \"NAME\" }`.",
         ),
         Key::new("dynamic_weight", switch())

@@ -20,7 +20,7 @@ pub(super) fn keys() -> Vec<Key> {
              `[[service]]`, except `name` and `server`.",
         ),
         Key::tables("pool", service::pool())
-            .about("Real servers that [services share](pools.md#pools)."),
+            .about("Real servers that [services share](services.md#pools)."),
         Key::named_tables("check", shared(check::keys(), "as for a check")).about(
             "A health check that services can name. It takes the [check keys](check-keys.md).",
         ),

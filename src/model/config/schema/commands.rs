@@ -24,7 +24,7 @@ pub(super) fn hook() -> Vec<Key> {
             .about("With `service`: follow this server instead of the service's quorum."),
         Key::new("on_master", text()).about(
             "With `vip` or `sync`: the command for the \
-             [state](failover.md#run-a-script-on-failover) MASTER.",
+             [state](commands.md#hooks) MASTER.",
         ),
         Key::new("on_backup", text())
             .about("With `vip` or `sync`: the command for the state BACKUP."),
@@ -70,7 +70,7 @@ pub(super) fn run_as() -> Vec<Key> {
             .about("The user or UID that runs a command line. It may be `\"root\"`."),
         Key::new("like_keepalived", switch()).default(false).about(
             "Run the command line [as keepalived \
-             does](command-details.md#scripts-from-keepalived), without a sandbox.",
+             does](commands.md#scripts-from-keepalived), without a sandbox.",
         ),
         Key::new("group", text())
             .if_absent("the user's own")

@@ -102,7 +102,7 @@ fn rotation() -> Vec<Key> {
             .if_absent("`\"0s\"` if `inhibit` is written")
             .about(
                 "How long a failed server [keeps its \
-                 connections](health-check-details.md#open-connections) while its machine \
+                 connections](server-failures.md#open-connections) while its machine \
                  responds, up to 7 days. `\"0s\"` ends them at once. Not for UDP, or with \
                  `inhibit = true`.",
             ),
@@ -116,7 +116,7 @@ fn rotation() -> Vec<Key> {
             .if_absent("`false` if `floor` is written")
             .about(
                 "Keep servers that still respond [in \
-                 rotation](health-check-details.md#when-most-servers-fail) while most are slow, or \
+                 rotation](server-failures.md#when-most-servers-fail) while most are slow, or \
                  none passes.",
             ),
         Key::new("floor", any_of([integer(0..=65535), share()]))
@@ -227,7 +227,7 @@ fn server_settings() -> Vec<Key> {
             .if_absent("three quarters of the upper")
             .about("Resume new connections below this count."),
         Key::new("backup", switch()).default(false).about(
-            "A [reserve](health-check-details.md#reserves): it gets new clients only while no \
+            "A [reserve](server-failures.md#a-backup-server): it gets new clients only while no \
              other server is healthy.",
         ),
         Key::new("agentless", switch()).default(false).about(
