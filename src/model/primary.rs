@@ -4,6 +4,9 @@
 //! the primary without having been a standby. It then lacks writes of the primary, so it gets no
 //! clients until it has answered as a standby, or an operator overrides that.
 //!
+//! A standby that stops, and returns with a claim while the primary works, has not been promoted: it
+//! has merely started writable. So it no longer counts as a former standby.
+//!
 //! The records must work without a quorum, so directors gossip them and keep them on disk. Of two
 //! records for one role, the greater is the newer.
 
@@ -115,6 +118,9 @@ pub struct RoleRecord {
     primary: Option<String>,
     /// Those that have answered as standbys since they last had the role.
     standbys: BTreeSet<String>,
+    /// The standbys that have stopped answering.
+    #[serde(default)]
+    stopped: BTreeSet<String>,
     stale: BTreeSet<String>,
 }
 
@@ -136,20 +142,29 @@ impl RoleRecord {
     /// Records who has answered as a standby.
     pub fn note_answers(&mut self, contenders: &[Contender]) {
         let before = self.clone();
+        let primary_works = self.primary_works(contenders);
         for Contender { name, answer, .. } in contenders {
             match answer {
                 RoleAnswer::Standby => {
                     self.stale.remove(name);
+                    self.stopped.remove(name);
                     self.standbys.insert(name.clone());
                 }
-                RoleAnswer::Claims if self.primary() == Some(name) => {
-                    self.standbys.remove(name);
+                RoleAnswer::Claims => {
+                    let has_started_writable = primary_works && self.stopped.contains(name);
+                    if has_started_writable || self.primary() == Some(name) {
+                        self.standbys.remove(name);
+                    }
                 }
-                RoleAnswer::Claims | RoleAnswer::None | RoleAnswer::Pending => {}
+                RoleAnswer::None => {
+                    self.stopped.insert(name.clone());
+                }
+                RoleAnswer::Pending => {}
             }
         }
         let is_contender = |name: &String| contenders.iter().any(|other| other.name == *name);
         self.standbys.retain(is_contender);
+        self.stopped.retain(|name| self.standbys.contains(name));
         if self.stale.len() > MAX_STALE {
             self.stale.retain(is_contender);
         }
@@ -189,8 +204,7 @@ impl RoleRecord {
     /// Those that claim the role beside the primary without having been standbys. They are stale
     /// once it is certain that the primary has not just failed.
     pub fn rivals<'a>(&self, contenders: &'a [Contender]) -> Vec<&'a str> {
-        let primary = self.primary_among(contenders);
-        if primary.is_none_or(|primary| primary.answer != RoleAnswer::Claims) {
+        if !self.primary_works(contenders) {
             return Vec::new();
         }
         let names = self.claimants(contenders).map(|other| other.name.as_str());
@@ -207,6 +221,10 @@ impl RoleRecord {
             self.standbys.insert(name.to_owned());
             self.term += 1;
         }
+    }
+
+    fn primary_works(&self, contenders: &[Contender]) -> bool {
+        self.primary_among(contenders).is_some_and(|primary| primary.answer == RoleAnswer::Claims)
     }
 
     fn primary_among<'a>(&self, contenders: &'a [Contender]) -> Option<&'a Contender> {

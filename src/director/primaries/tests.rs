@@ -72,6 +72,8 @@ impl Site {
 struct Model {
     served_last: Option<usize>,
     were_standbys: BTreeSet<usize>,
+    /// Standbys that have been down since they last answered as such.
+    stopped: BTreeSet<usize>,
     stale: BTreeSet<usize>,
     /// The seconds for which each has claimed the role beside the primary, as one director saw it.
     beside: [u64; 3],
@@ -79,10 +81,19 @@ struct Model {
 
 impl Model {
     fn judge(&mut self, answers: [RoleAnswer; 3], served: Option<usize>, seed: u64) {
-        for nth in (0..3).filter(|nth| answers[*nth] == Standby) {
-            self.stale.remove(&nth);
-            self.were_standbys.insert(nth);
+        let primary_works = self.served_last.is_some_and(|last| answers[last] == Claims);
+        for (nth, answer) in answers.into_iter().enumerate() {
+            if answer == Standby {
+                self.stale.remove(&nth);
+                self.stopped.remove(&nth);
+                self.were_standbys.insert(nth);
+            } else if answer == DOWN {
+                self.stopped.insert(nth);
+            } else if primary_works && self.stopped.contains(&nth) {
+                self.were_standbys.remove(&nth);
+            }
         }
+        self.stopped.retain(|nth| self.were_standbys.contains(nth));
         let able: Vec<usize> =
             (0..3).filter(|nth| answers[*nth] == Claims && !self.stale.contains(nth)).collect();
         match (served, self.served_last) {
@@ -163,6 +174,21 @@ fn standby_that_is_promoted_early_takes_over() {
     let mut site = Site::new();
     site.second([Claims, Standby, DOWN]);
     assert_eq!(site.play(&[[Claims, Claims, DOWN]; 10]), [Some(0); 10]);
+    assert_eq!(site.play(&[[DOWN, Claims, DOWN], [Claims, DOWN, DOWN]]), [Some(1), None]);
+}
+
+#[test]
+fn standby_that_restarts_writable_stays_out() {
+    let mut site = Site::new();
+    site.play(&[[Claims, Standby, DOWN], [Claims, DOWN, DOWN]]);
+    site.play(&[[Claims, Claims, DOWN]; 5]);
+    assert_eq!(site.play(&[[DOWN, Claims, DOWN], [Claims, Claims, DOWN]]), [None, Some(0)]);
+}
+
+#[test]
+fn standby_that_restarts_to_replace_a_dead_primary_takes_over() {
+    let mut site = Site::new();
+    site.play(&[[Claims, Standby, DOWN], [DOWN, DOWN, DOWN]]);
     assert_eq!(site.play(&[[DOWN, Claims, DOWN], [Claims, DOWN, DOWN]]), [Some(1), None]);
 }
 
