@@ -22,6 +22,15 @@ expect "a primary that is cut off does not serve its own new calls" never_reache
 heal
 for host in c r1; do expect "$host reaches it again" wait_until 15 reaches r1 $host; done
 
+echo "== A replica that restarts writable"
+signal_redis KILL r2 && sleep 3 && redis r2
+expect "it is stale" wait_until 15 problem d1 'db/r2 is a stale primary'
+signal_redis STOP r1
+expect "a stall sends nobody to it" never_reaches r2 4
+signal_redis CONT r1 && demote r2 r1
+expect "as a standby it is healthy" wait_until 20 on d1 lvs-agent health
+for host in c r1 r2; do expect "$host reaches the primary" wait_until 15 reaches r1 $host; done
+
 echo "== A failover"
 signal_redis STOP r1 && sleep 3
 for name in outside own replica; do expect "the session $name outlasts the stall" is_open $name; done
