@@ -47,6 +47,7 @@ pub use ipvs::{
         WantedConnections, sort_key,
     },
     sync_daemon::{OUTDATED, STOPPED, SyncDaemon},
+    sync_entry::SyncEntry,
     sync_message::{ImportMode, SyncedConnection, mark_address},
     table_size,
 };

@@ -2,6 +2,7 @@
 //!
 //! - `pool` judges which servers get new clients, with `weight`. `decision` is its result.
 //! - `desired` computes the desired state from that, with `slow_start` and `reachability`.
+//! - `relay` decides whether connection sync may run on this machine.
 //! - `plan` computes the steps from the observed to the desired state.
 //! - `task` is the loop that executes them, fed by an [`InputSource`].
 //! - `io` records which VIPs the agent owns, and withdraws a node.
@@ -28,6 +29,7 @@ mod reachability;
 mod readiness;
 mod refusals;
 mod refused_steps;
+mod relay;
 mod removed;
 mod return_limit;
 mod short_pools;
@@ -58,6 +60,7 @@ pub use reachability::{
     ReachInput, UnreachablePool, path_graces, pools_found_down, unreachable_pools,
 };
 pub use refusals::withheld_refusals;
+pub use relay::RelayPlan;
 pub use removed::{Removed, RemovedPart, removed};
 pub use return_limit::ReturnLimit;
 pub use short_pools::short_pools;
@@ -123,6 +126,8 @@ pub struct ReconcileInputs {
     pub in_grace: BTreeSet<Target>,
     /// The local name of the configured connection sync interface, if one is configured.
     pub sync_interface: Option<String>,
+    /// Whether the relay's last attempt to start its sync daemons succeeded.
+    pub is_relaying: Option<bool>,
     /// On directors: the local names of existing interfaces whose VIPs use a virtual MAC address.
     pub virtual_mac_parents: BTreeSet<String>,
     /// On real servers: the directors known from gossip, for the NAT return path.
@@ -175,6 +180,7 @@ impl ReconcileInputs {
             kept_whole: BTreeSet::new(),
             in_grace: BTreeSet::new(),
             sync_interface: None,
+            is_relaying: None,
             virtual_mac_parents: BTreeSet::new(),
             directors: BTreeMap::new(),
         }
@@ -237,8 +243,9 @@ pub struct ReconcileReport {
     pub applied_revision: u64,
     /// True if this node is a director whose kernel is fully programmed, so that it may take VIPs.
     pub ready: bool,
-    /// Counts starts of the backup sync daemon. After each, existing connections need a resync.
+    /// Counts starts of the multicast backup daemon. After each, existing connections need a resync.
     pub sync_starts: usize,
+    pub relay: RelayPlan,
     /// The groups whose IPVS services the kernel keeps rejecting.
     pub unprogrammed: BTreeMap<VipName, Unprogrammed>,
     /// True if at least one server's state is known, or there are no servers. Otherwise this

@@ -1,6 +1,6 @@
 //! Decides which VIP groups this director should hold, and where groups move.
 //!
-//! - `policy` combines `readiness`, `fitness`, `track_order`, `path_grace`, `sync_restarts`,
+//! - `policy` combines `readiness`, `fitness`, `track_order`, `path_grace`, `sync_progress`,
 //!   `lost_networks` and `repeated_moves`.
 //! - `groups`, `interfaces`, `omitted`, `head_start` and `new_addresses` derive the VIP groups for
 //!   the guard.
@@ -25,7 +25,7 @@ mod relocation;
 mod renames;
 mod repeated_moves;
 mod resources;
-mod sync_restarts;
+mod sync_progress;
 #[cfg(test)]
 mod tests;
 mod track_order;
@@ -48,6 +48,6 @@ pub use resources::{
     task::{Resources, ResourcesTask},
     without_subject,
 };
-pub use sync_restarts::SyncRestarts;
+pub use sync_progress::SyncProgress;
 pub use track_order::GroupTracks;
 pub use withdrawal::{last_director_warning, traffic_remains, withdrawn};

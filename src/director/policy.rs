@@ -6,7 +6,7 @@ use super::{
     path_grace::PathGrace,
     readiness::{Readiness, has_informed_director},
     repeated_moves::RepeatedMoves,
-    sync_restarts::{FirstSyncRound, SyncRestarts},
+    sync_progress::{FirstSyncRound, SyncProgress},
     track_order::{GroupTracks, TrackOrder, TrackSituation},
 };
 use crate::resources::{UnitStates, is_given_up};
@@ -52,8 +52,7 @@ pub struct PolicyInputs<'a> {
     pub tracks: &'a TrackStates,
     pub primaries: &'a RoleRecords,
     pub units: &'a UnitStates,
-    /// The sync restarts up to which other directors' connections have been copied.
-    pub resynced: &'a SyncRestarts,
+    pub sync: &'a SyncProgress,
     pub vip_probes: &'a VipProbeReport,
     /// The faults that keep this director from serving BGP groups.
     pub bgp_penalties: &'a [(VipName, Penalty)],
@@ -292,15 +291,7 @@ fn is_not_primary(inputs: &PolicyInputs<'_>, vip: &VipName) -> bool {
 /// The groups whose holder has connections that this director lacks. Without a holder there is
 /// nothing to copy.
 fn unsynced_groups(inputs: &PolicyInputs<'_>, is_first_sync_round: bool) -> Vec<VipName> {
-    let PolicyInputs { config, state, view, report, ownership, resynced, .. } = *inputs;
-    if state.rules.ipvs.sync.is_none() {
-        return Vec::new();
-    }
-    let restarts = SyncRestarts::current(report.sync_starts, view);
-    let others = view.others(&config.node).map(|(node, _)| node);
-    // Usually empty, which avoids checking every node for every group.
-    let pending: Vec<&NodeName> =
-        others.filter(|node| restarts.has_restarted_since(resynced, node)).collect();
+    let PolicyInputs { config, state, view, report, ownership, sync, .. } = *inputs;
     // A non-member VRRP router shares its connections only through IPVS sync messages.
     let is_held_by_non_member = |vip: &VipName| {
         matches!(ownership.get(vip), Some(Holding::Backup { master: Some(_), .. }))
@@ -310,7 +301,9 @@ fn unsynced_groups(inputs: &PolicyInputs<'_>, is_first_sync_round: bool) -> Vec<
         view.nodes.get(node).is_some_and(|node| node.announces(vip))
     };
     let is_unsynced = |vip: &VipName| {
-        pending.iter().any(|holder| view.holds(holder, vip) || is_announced_by(holder, vip))
+        let is_active_elsewhere =
+            || view.others(&config.node).any(|(node, peer)| peer.live && view.is_active(node, vip));
+        (sync.awaits(vip, state.rules.mode_of(vip), report) && is_active_elsewhere())
             || (is_first_sync_round && is_held_by_non_member(vip))
     };
     let is_held_here = |vip: &VipName| {

@@ -2,11 +2,13 @@
 
 use super::{
     ended::ActiveBefore,
+    gaps::Gaps,
     groups::{Forwarded, retain_movable, services_of, table_address, table_addresses},
     listing_rules::{
         FULL_LISTING_TIMEOUT, QUICK_LISTING_TIMEOUT, receiver_timeout, sender_timeout,
     },
     message::{Extent, Handover, HandoverAnswer},
+    relay_io::Relay,
     transits::{GroupNames, LEAVING_FOR, Transits},
     turns_io::Turns,
 };
@@ -30,7 +32,8 @@ use lvs_dataplane::{
     },
     reconcile::{Decision, OutReason, Presence, ReconcileReport},
 };
-use lvs_model::{NodeName, state::ClusterState};
+use lvs_director::SyncProgress;
+use lvs_model::{GroupMode, NodeName, SyncMode, state::ClusterState};
 use lvs_queries::PackedConnections;
 use std::{mem::take, sync::Arc, time::Duration};
 use tokio::{
@@ -70,8 +73,9 @@ pub struct Handovers {
     pub(super) transits: watch::Sender<Transits>,
     /// The groups whose services the reconciler must keep in IPVS during a move.
     pub in_transit: watch::Sender<GroupNames>,
-    /// Whether this director announces itself on the sync network.
-    pub sends_beacons: watch::Sender<bool>,
+    pub progress: watch::Sender<SyncProgress>,
+    pub(super) relay: Relay,
+    pub(super) gaps: watch::Sender<Gaps>,
     imports: Turns,
     pub(super) active_before: Arc<Mutex<ActiveBefore>>,
     /// Changes when a copy before a move has ended, which may be after the move.
@@ -87,16 +91,18 @@ impl Handovers {
         view: watch::Receiver<Arc<ClusterView>>,
         report: watch::Receiver<ReconcileReport>,
     ) -> Self {
-        let (transits, in_transit, sends_beacons, imports, active_before, prepared) =
+        let (transits, in_transit, progress, gaps, imports, active_before, prepared) =
             Default::default();
         Self {
+            relay: Relay::new(me.clone()),
             me,
             raft,
             view,
             report,
             transits,
             in_transit,
-            sends_beacons,
+            progress,
+            gaps,
             imports,
             active_before,
             prepared,
@@ -202,8 +208,12 @@ impl Handovers {
 
     pub async fn answer(&self, request: Handover) -> Result<HandoverAnswer, String> {
         match request {
-            Handover::Ping => {
-                Ok(HandoverAnswer::Running { sends_beacons: *self.sends_beacons.borrow() })
+            Handover::Ping => Ok(HandoverAnswer::Running { sends_beacons: false }),
+            Handover::Relay { entries, lost } => {
+                self.note_loss(&lost);
+                let received = self.relay.receive(&self.state(), &entries).await;
+                received.map_err(|error| with_sources(&error))?;
+                Ok(HandoverAnswer::Prepared)
             }
             Handover::Prepare { from, groups } => {
                 self.transits
@@ -231,7 +241,11 @@ impl Handovers {
             }
             Handover::Unused => Err("unknown request".to_owned()),
             Handover::List { groups, extent } => {
-                let list = self.own_table(&groups, extent).await?;
+                let mut list = self.own_table(&groups, extent).await?;
+                if extent == Extent::Final {
+                    // These connections may come back with the next failover.
+                    list = self.remember(list).await;
+                }
                 let packed = pack(list.entries).await;
                 self.note_listed(&groups, extent);
                 Ok(HandoverAnswer::List(packed?, list.completeness))
@@ -245,9 +259,13 @@ impl Handovers {
         extent: Extent,
     ) -> Result<ConnectionList, String> {
         let addresses = table_addresses(&self.state(), groups);
-        connections_to(addresses, MAX_COPIED_CONNECTIONS, sender_timeout(extent, self.has_sync()))
-            .await
-            .map_err(|error| with_sources(&error))
+        connections_to(
+            addresses,
+            MAX_COPIED_CONNECTIONS,
+            sender_timeout(extent, self.is_multicast()),
+        )
+        .await
+        .map_err(|error| with_sources(&error))
     }
 
     fn note_listed(&self, groups: &GroupNames, extent: Extent) {
@@ -268,15 +286,19 @@ impl Handovers {
         let mut deadline = BootClock.now() + PREPARE_TIMEOUT.saturating_sub(PREPARE_MARGIN);
         self.wait_for_services(groups).await;
         let addresses = table_addresses(&self.state(), groups);
-        let has_sync = self.has_sync();
+        let has_sync = self.is_multicast() || self.is_relayed(groups);
         let fetch = async {
             self.ping(from).await?;
             self.table(from, groups, Extent::Quick).await
         };
-        // Sync closes the entries here. They may also include idle connections that `from` has not
-        // learnt since its boot.
+        // Multicast closes the entries here. They may also include idle connections that `from` has
+        // not learnt since its boot. The relay drops its last entries when the group moves.
         let stale = async {
-            if has_sync { None } else { self.own_table(groups, Extent::Quick).await.ok() }
+            if self.is_multicast() {
+                None
+            } else {
+                self.own_table(groups, Extent::Quick).await.ok()
+            }
         };
         let (list, stale) = tokio::join!(fetch, stale);
         let list = list?;
@@ -312,6 +334,15 @@ impl Handovers {
                 &[(Extent::Quick, Duration::ZERO), (Extent::Final, FORWARDING_TAIL)]
             };
         let mut before = self.active_before.lock().await.take(&table_addresses(&state, groups));
+        let waiting = self.relay.take_waiting(groups);
+        // After an announced move, the copy has brought newer entries.
+        if before.is_empty() && !waiting.is_empty() {
+            before.extend(waiting.iter().filter(|entry| entry.is_active).cloned());
+            self.wait_for_services(groups).await;
+            let mode = ImportMode::AfterMove { replaces_until: taken_at + MAX_COPY_LAG };
+            let deadline = BootClock.now() + receiver_timeout(Extent::Quick);
+            self.import(groups, ConnectionList::partial(waiting), mode, deadline).await?;
+        }
         self.await_return(from).await?;
         // A director that was away may only now learn of the move.
         let answered_at = Instant::now();
@@ -365,8 +396,8 @@ impl Handovers {
             loop {
                 // TCP backs off while a node is away, so a new request is quicker than an old one.
                 let has_returned = async {
-                    let _ = view.wait_for(|view| !is_live(view, node)).await;
-                    view.wait_for(|view| is_live(view, node)).await.is_ok()
+                    let _ = view.wait_for(|view| !view.is_live(node)).await;
+                    view.wait_for(|view| view.is_live(node)).await.is_ok()
                 };
                 // Both arms are cancel-safe.
                 tokio::select! {
@@ -380,7 +411,7 @@ impl Handovers {
         };
         let is_dead = async {
             sleep(RETURN_TIMEOUT).await;
-            let _ = self.view.clone().wait_for(|view| !is_live(view, node)).await;
+            let _ = self.view.clone().wait_for(|view| !view.is_live(node)).await;
         };
         // Both arms are cancel-safe.
         tokio::select! {
@@ -389,23 +420,36 @@ impl Handovers {
         }
     }
 
-    /// Copies the connections that `from` may have failed to announce by multicast.
-    pub async fn resync(&self, from: &NodeName) -> Result<ImportResult, String> {
+    /// Copies the connections of these groups that sync has missed. Moves go first.
+    pub(super) async fn resync(
+        &self,
+        from: &NodeName,
+        groups: &GroupNames,
+    ) -> Result<ImportResult, String> {
+        let list = self.remember(self.table(from, groups, Extent::Whole).await?).await;
+        let listed = list.entries.len();
+        let for_kernel = groups - &self.relay.relayed(&self.state()).served;
+        let list = self.movable(&for_kernel, list).await;
+        let attempt = || {
+            let deadline = BootClock.now() + receiver_timeout(Extent::Whole);
+            import(list.clone(), ImportMode::Resync, true, deadline)
+        };
+        let imported = self.imports.when_idle(attempt).await?;
+        Ok(ImportResult { known: listed - imported.missing - imported.unconfirmed, ..imported })
+    }
+
+    async fn remember(&self, list: ConnectionList) -> ConnectionList {
+        let relay = self.relay.clone();
         let state = self.state();
-        let view = self.view.borrow().clone();
-        let groups: GroupNames =
-            state.rules.vips.keys().filter(|group| view.holds(from, group)).cloned().collect();
-        let list = self.table(from, &groups, Extent::Whole).await?;
-        self.import_for_resync(self.movable(&groups, list).await).await
+        blocking(move || {
+            relay.remember(&state, &list.entries);
+            list
+        })
+        .await
     }
 
     async fn ping(&self, node: &NodeName) -> Result<HandoverAnswer, String> {
         self.call(node, &Handover::Ping, PING_TIMEOUT).await
-    }
-
-    /// Whether a director sends beacons; `None` if it does not answer.
-    pub async fn expects_beacons_from(&self, node: &NodeName) -> Option<bool> {
-        Some(self.ping(node).await.ok()? == HandoverAnswer::Running { sends_beacons: true })
     }
 
     async fn table(
@@ -445,20 +489,7 @@ impl Handovers {
         deadline: BootInstant,
     ) -> Result<ImportResult, String> {
         let list = self.movable(groups, list).await;
-        self.imports.urgently(import(list, mode, deadline)).await
-    }
-
-    /// Imports connections of any group, while no move needs the sync daemon.
-    pub async fn import_for_resync(&self, list: ConnectionList) -> Result<ImportResult, String> {
-        let attempt = || async {
-            import(
-                list.clone(),
-                ImportMode::Resync,
-                BootClock.now() + receiver_timeout(Extent::Whole),
-            )
-            .await
-        };
-        self.imports.when_idle(attempt).await
+        self.imports.urgently(import(list, mode, self.is_relayed(groups), deadline)).await
     }
 
     /// Waits for the groups' services, since IPVS ignores connections of a service that it lacks.
@@ -472,7 +503,7 @@ impl Handovers {
         let _ = timeout(SERVICES_TIMEOUT, self.report.clone().wait_for(are_there)).await;
     }
 
-    async fn call<T, Q: Rpc<Response = Result<T, String>>>(
+    pub(super) async fn call<T, Q: Rpc<Response = Result<T, String>>>(
         &self,
         node: &NodeName,
         request: &Q,
@@ -494,8 +525,38 @@ impl Handovers {
         }
     }
 
-    fn has_sync(&self) -> bool {
-        self.state().rules.ipvs.sync.is_some()
+    /// Whether the relay has kept this kernel's entries of these groups up to date.
+    fn is_relayed(&self, groups: &GroupNames) -> bool {
+        self.relay.delivers(groups)
+            && !self.gaps.borrow().has_any(groups)
+            && self.progress.borrow().awaited.is_disjoint(groups)
+    }
+
+    /// Sync has started for these groups, so their older connections need a copy. This director
+    /// waits for it if no handover would bring them: with anycast, or possibly beside keepalived.
+    pub(super) fn note_start(&self, groups: GroupNames) {
+        if groups.is_empty() {
+            return;
+        }
+        let state = self.state();
+        let mut awaited = groups.clone();
+        awaited.retain(|group| {
+            self.is_multicast() || state.rules.mode_of(group) == GroupMode::Anycast
+        });
+        self.gaps.send_modify(|gaps| gaps.note_start(groups));
+        self.progress.send_modify(|progress| progress.awaited.extend(awaited));
+    }
+
+    /// Some relayed entries of these groups have not arrived.
+    pub(super) fn note_loss(&self, groups: &GroupNames) {
+        if !groups.is_empty() {
+            let lost = groups & &self.relay.relayed(&self.state()).groups;
+            self.gaps.send_modify(|gaps| gaps.note_loss(lost));
+        }
+    }
+
+    pub(super) fn is_multicast(&self) -> bool {
+        matches!(self.state().sync_mode(), SyncMode::Multicast(_))
     }
 
     pub(super) fn state(&self) -> Arc<ClusterState> {
@@ -503,14 +564,10 @@ impl Handovers {
     }
 }
 
-fn is_live(view: &ClusterView, node: &NodeName) -> bool {
-    view.nodes.get(node).is_some_and(|peer| peer.live)
-}
-
 fn successors(state: &ClusterState, view: &ClusterView, holder: &NodeName) -> Vec<NodeName> {
     let others = state.directors().map(|record| &record.name).filter(|name| *name != holder);
     others
-        .filter(|name| is_live(view, name) && !state.nodes_in_maintenance.contains_key(*name))
+        .filter(|name| view.is_live(name) && !state.nodes_in_maintenance.contains_key(*name))
         .cloned()
         .collect()
 }
@@ -523,9 +580,10 @@ fn is_left_to_holder(decision: &Decision) -> bool {
 async fn import(
     list: ConnectionList,
     mode: ImportMode,
+    is_relayed: bool,
     deadline: BootInstant,
 ) -> Result<ImportResult, String> {
-    let imported = import_connections(&mut Ipvs::default(), list, mode, deadline).await;
+    let imported = import_connections(&mut Ipvs::default(), list, mode, is_relayed, deadline).await;
     imported.map_err(|error| with_sources(&error))
 }
 

@@ -19,6 +19,7 @@ use lvs_model::{
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
+    sync::Arc,
 };
 
 const FTP_PORT: u16 = 21;
@@ -27,6 +28,24 @@ type EndpointsByGroup = BTreeMap<VipName, BTreeSet<SocketAddr>>;
 
 fn endpoints_of(endpoints: &EndpointsByGroup, groups: &GroupNames) -> BTreeSet<SocketAddr> {
     groups.iter().filter_map(|group| endpoints.get(group)).flatten().copied().collect()
+}
+
+/// Caches a result that scans every server, until the configuration or membership changes.
+#[derive(Default)]
+pub struct Cached<T>(Option<Arc<ClusterState>>, Arc<T>);
+
+impl<T> Cached<T> {
+    pub fn get(&mut self, state: &Arc<ClusterState>, compute: impl FnOnce() -> T) -> &Arc<T> {
+        let is_current = |former: &Arc<ClusterState>| {
+            Arc::ptr_eq(former, state)
+                || (former.rules.is_same(&state.rules) && former.nodes == state.nodes)
+        };
+        if !self.0.as_ref().is_some_and(is_current) {
+            self.1 = Arc::new(compute());
+        }
+        self.0 = Some(state.clone());
+        &self.1
+    }
 }
 
 /// The groups that matter to one director.

@@ -11,12 +11,13 @@
 //! `inherited_io` closes the entries of connections that have ended unseen.
 //!
 //! `Mover` requests and answers moves, and `Relocation` starts the automatic ones. Between moves,
-//! `connection_resync_task` and `sync_flow_task` keep the directors' connection tables in step.
+//! `relay_task` carries the kernel's sync entries to the other directors, and `resync_task` copies
+//! what `Gaps` says that sync has missed.
 
-mod connection_resync_task;
 mod copy_io;
 mod ended;
 mod filter_io;
+mod gaps;
 mod groups;
 mod inherited_io;
 mod listing_rules;
@@ -24,20 +25,22 @@ mod local_vips_io;
 mod message;
 mod mover_io;
 mod places;
+mod relay_io;
+mod relay_task;
+mod relayed;
 mod relocation_task;
+mod resync_task;
 mod rivals;
 mod stranded_io;
-mod sync_flow;
-mod sync_flow_task;
 mod task;
 mod transits;
 mod turns_io;
 
-pub use connection_resync_task::ConnectionResync;
 pub use copy_io::Handovers;
 pub use local_vips_io::{MoveVip, OwnVips, VipMoved, vrrp_delay};
 pub use message::Handover;
 pub use mover_io::Mover;
+pub use relay_task::run as relay_sync;
 pub use relocation_task::Relocation;
-pub use sync_flow_task::run as watch_sync_flow;
+pub use resync_task::run as resync;
 pub use task::{after_stop, before_stop, run};

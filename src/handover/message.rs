@@ -21,6 +21,12 @@ pub enum Handover {
     Stranded(Vec<Ends>),
     /// Lists the connections of these groups, whether or not the receiver still holds them.
     List { groups: BTreeSet<VipName>, extent: Extent },
+    /// Sync entries of the sender's kernel. Earlier ones of the groups in `lost` are missing.
+    Relay {
+        #[serde(with = "serde_bytes")]
+        entries: Vec<u8>,
+        lost: BTreeSet<VipName>,
+    },
 }
 
 /// How much of a large table is listed.
@@ -37,6 +43,7 @@ pub enum Extent {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum HandoverAnswer {
     Running {
+        /// Always false. The previous release otherwise expects beacons beside multicast sync.
         sends_beacons: bool,
     },
     Prepared,

@@ -5,7 +5,7 @@ use super::{
     copy_io::Handovers,
     ended::ActiveBefore,
     filter_io::HandoverFilter,
-    groups::{Forwarded, vips},
+    groups::{Cached, Forwarded, vips},
     inherited_io::{DrainedServers, drained_servers, verify_inherited},
     places::sightings,
     rivals::Rivals,
@@ -32,7 +32,6 @@ use std::{
     mem::{replace, take},
     net::SocketAddr,
     path::Path,
-    sync::Arc,
     time::Duration,
 };
 use tokio::{
@@ -58,11 +57,10 @@ pub async fn run(
     let mut states = handovers.raft.state();
     let mut view = handovers.view.clone();
     let mut transits = handovers.transits.subscribe();
-    let mut groups = CachedGroups::default();
+    let mut groups = Cached::default();
     let mut filter = HandoverFilter::new(conditions);
     let mut copies = JoinSet::new();
-    // A killed worker may have left its private daemon.
-    let mut may_have_daemon = true;
+    let mut may_have_daemon = false;
     let mut prepared = handovers.prepared.subscribe();
     let mut held_before = GroupNames::new();
     let mut cleanups = JoinSet::new();
@@ -74,7 +72,7 @@ pub async fn run(
     loop {
         let state = states.borrow_and_update().clone();
         let seen = view.borrow_and_update().clone();
-        let forwarded = groups.get(&state, &handovers.me);
+        let forwarded = groups.get(&state, || Forwarded::new(&state, &handovers.me));
         let own = ownership.borrow_and_update().clone();
         let (held, mut standby) = split(&own, forwarded);
         if held != held_before {
@@ -126,7 +124,7 @@ pub async fn run(
         } else if take(&mut may_have_daemon) {
             // The announced move went elsewhere, or has used these.
             *handovers.active_before.lock().await = ActiveBefore::default();
-            stop_private_daemon().await;
+            stop_import_daemon().await;
         }
         let deadline = now.deadline().into_iter().chain(stranded.places.borrow().deadline()).min();
         let due = async {
@@ -153,7 +151,7 @@ pub async fn run(
     }
     copies.shutdown().await;
     if may_have_daemon {
-        stop_private_daemon().await;
+        stop_import_daemon().await;
     }
 }
 
@@ -178,11 +176,11 @@ pub async fn before_stop(
     shutdown.cancelled().await;
 }
 
-/// The sync daemons outlive the agent, and the nftables rules do not. On a director that is a real
-/// server too, `backup_only` takes their place until the next agent resets it.
+/// Multicast sync daemons outlive the agent, and the nftables rules do not. On a director that is a
+/// real server too, `backup_only` takes their place until the next agent resets it.
 pub async fn after_stop(handovers: &Handovers, data_dir: &Path) {
     let state = handovers.raft.state().borrow().clone();
-    if state.rules.ipvs.sync.is_none() || Forwarded::new(&state, &handovers.me).served.is_empty() {
+    if !handovers.is_multicast() || Forwarded::new(&state, &handovers.me).served.is_empty() {
         return;
     }
     let step = KernelStep::Setting(SettingStep::Set(
@@ -229,9 +227,13 @@ fn step(
             .map(move |(group, _)| (group, name))
     });
     let mut taken = Vec::new();
+    let mut passed_by = GroupNames::new();
     handovers.transits.send_modify(|transits: &mut Transits| {
-        taken.extend(transits.step(held, elsewhere, BootClock.now()))
+        taken.extend(transits.step(held, elsewhere, BootClock.now()));
+        passed_by = transits.take_passed_by();
     });
+    // The former holder has dropped the entries that it had yet to relay.
+    handovers.note_loss(&passed_by);
     taken
 }
 
@@ -316,26 +318,8 @@ async fn admit_early_flows(mut handovers: Handovers, services: BTreeSet<SocketAd
     }
 }
 
-async fn stop_private_daemon() {
-    if let Err(error) = Ipvs::default().stop_private_daemon().await {
+async fn stop_import_daemon() {
+    if let Err(error) = Ipvs::default().stop_import_daemon().await {
         tracing::warn!(error = with_sources(&error), "cannot stop the sync daemon on lo");
-    }
-}
-
-/// Caches [`Forwarded`], which scans every server, until the configuration or membership changes.
-#[derive(Default)]
-struct CachedGroups(Option<Arc<ClusterState>>, Forwarded);
-
-impl CachedGroups {
-    fn get(&mut self, state: &Arc<ClusterState>, me: &NodeName) -> &Forwarded {
-        let is_current = |former: &Arc<ClusterState>| {
-            Arc::ptr_eq(former, state)
-                || (former.rules.is_same(&state.rules) && former.nodes == state.nodes)
-        };
-        if !self.0.as_ref().is_some_and(is_current) {
-            self.1 = Forwarded::new(state, me);
-        }
-        self.0 = Some(state.clone());
-        &self.1
     }
 }

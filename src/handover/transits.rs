@@ -44,6 +44,8 @@ pub struct Transits {
     recent: BTreeMap<VipName, BootInstant>,
     /// The contested groups about which the other directors have yet to be asked.
     contested: GroupNames,
+    /// The groups that have gone from one other director to another.
+    passed_by: GroupNames,
 }
 
 impl Transits {
@@ -86,11 +88,15 @@ impl Transits {
             self.arriving.remove(group);
             self.leaving.insert(group.clone(), now + LEAVING_FOR);
         }
-        self.holders.extend(
-            elsewhere
-                .filter(|(group, _)| !held.contains(*group))
-                .map(|(at, node)| (at.clone(), node.clone())),
-        );
+        for (group, node) in elsewhere.filter(|(group, _)| !held.contains(*group)) {
+            if self
+                .holders
+                .insert(group.clone(), node.clone())
+                .is_some_and(|former| former != *node)
+            {
+                self.passed_by.insert(group.clone());
+            }
+        }
         self.held = held;
         self.arriving.retain(|_, until| now < *until);
         self.paused.retain(|group, until| now < *until && self.arriving.contains_key(group));
@@ -112,6 +118,11 @@ impl Transits {
     /// Returns the groups that were contested since the last call.
     pub fn take_contested(&mut self) -> GroupNames {
         take(&mut self.contested)
+    }
+
+    /// Returns the groups that have moved between other directors since the last call.
+    pub fn take_passed_by(&mut self) -> GroupNames {
+        take(&mut self.passed_by)
     }
 
     /// The copy after a takeover has ended. A group that is expected anew by now stays in transit.

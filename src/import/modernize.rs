@@ -46,8 +46,9 @@ const IMPROVEMENTS: [Improvement; 8] = [
     ),
     (
         "connection-sync",
-        "Sync connections between directors, so that they survive a failover ([ipvs.sync]).",
-        sync_connections,
+        "Sync connections over the agents' encrypted connections instead of multicast (remove \
+         [ipvs.sync]). It needs lvs-agent on all directors.",
+        |plan| plan.sync.take().is_some(),
     ),
     (
         "process-tracks",
@@ -112,20 +113,6 @@ fn use_lease(group: &mut Group) -> bool {
     let preempt = prefer.first().is_some_and(|best| vrrp.preemptions[best].is_some());
     group.election = ElectionDraft::Lease { prefer, preempt };
     true
-}
-
-fn sync_connections(plan: &mut Plan) -> bool {
-    let fails_over = plan.services.iter().any(|service| !plan.groups[service.group].is_external());
-    // IPVS cannot sync connections that cross address families.
-    let crosses_families = plan.services.iter().any(|service| {
-        let mut servers = service.servers.iter().chain(&service.sorry);
-        servers.any(|server| server.address.is_ipv6() != service.listener.is_ipv6())
-    });
-    let is_useful = plan.sync.is_none() && fails_over && !crosses_families;
-    if is_useful {
-        plan.sync = Some(OutputTable::default());
-    }
-    is_useful
 }
 
 fn track_processes(plan: &mut Plan) -> bool {

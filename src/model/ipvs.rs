@@ -1,6 +1,6 @@
 //! Global IPVS settings, for all directors or for a single one.
 
-use super::name::NodeName;
+use super::{level::is_default, name::NodeName};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
@@ -23,8 +23,21 @@ pub struct IpvsSettings {
     pub all: IpvsValues,
     /// Per-director overrides.
     pub nodes: BTreeMap<NodeName, IpvsValues>,
-    /// If `None`, only the forwarding director knows a connection.
+    /// `[ipvs.sync]`, which may be empty.
     pub sync: Option<ConnectionSync>,
+    /// `sync = false`
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub no_sync: bool,
+}
+
+/// How directors learn of each other's connections.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SyncMode<'a> {
+    Off,
+    /// The agents carry the kernel's messages over their own connections.
+    Relay,
+    /// The kernels multicast them, as under keepalived.
+    Multicast(&'a ConnectionSync),
 }
 
 /// Connection sync settings (`ipvsadm --start-daemon`), identical on all directors.
@@ -41,14 +54,28 @@ pub struct ConnectionSync {
     pub ttl: u8,
     /// Maximum UDP payload in bytes (`--sync-maxlen`).
     pub max_bytes: u16,
+    /// The table has keys, although all have their default values.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub names_defaults: bool,
 }
 
 impl ConnectionSync {
+    /// The same settings, as a table with keys.
+    #[must_use]
+    pub fn with_keys(self) -> Self {
+        Self { names_defaults: self.names_defaults || !self.has_keys(), ..self }
+    }
+
+    /// Only a table with keys asks for multicast.
+    pub fn has_keys(&self) -> bool {
+        *self != Self::default()
+    }
+
     /// The kernel's own defaults for a multicast group.
     pub fn in_group(group: IpAddr) -> Self {
         // The Ethernet MTU minus the IP and UDP headers.
         let max_bytes = if group.is_ipv4() { 1472 } else { 1452 };
-        Self { interface: None, id: 1, group, port: 8848, ttl: 1, max_bytes }
+        Self { interface: None, id: 1, group, port: 8848, ttl: 1, max_bytes, names_defaults: false }
     }
 }
 
@@ -60,7 +87,10 @@ impl Default for ConnectionSync {
 
 impl fmt::Display for ConnectionSync {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { interface, id, group, port, ttl, max_bytes } = self;
+        let Self { interface, id, group, port, ttl, max_bytes, names_defaults: _ } = self;
+        if !self.has_keys() {
+            return f.write_str("the default");
+        }
         let interface = interface.as_deref().unwrap_or("the agent's interface");
         write!(
             f,
@@ -70,6 +100,11 @@ impl fmt::Display for ConnectionSync {
 }
 
 impl IpvsSettings {
+    /// The settings of multicast sync, if the file asks for it.
+    pub fn multicast(&self) -> Option<&ConnectionSync> {
+        self.sync.as_ref().filter(|sync| sync.has_keys())
+    }
+
     /// The highest value of this timeout on any director, if it is configured.
     pub fn longest_timeout_s(&self, name: &str) -> Option<u32> {
         let all = self.nodes.values().chain([&self.all]);

@@ -99,6 +99,8 @@ const ADDITIONS: &[Addition] = &[
     added(7, &["Command"], "FileRecorded", "the record of a director's cluster file"),
     added(7, &["DrainingServer"], "moves_clients", "the default drain of removed servers"),
     added(7, &["Command"], "DrainsCut", "the early end of a removed server's drain"),
+    added(7, &["IpvsSettings"], "no_sync", "[ipvs] sync = false"),
+    added(7, &["ConnectionSync"], "names_defaults", "[ipvs.sync] with only default values"),
 ];
 
 /// A field or variant that older builds do not know.

@@ -79,7 +79,7 @@ pub use fitness::{Degraded, DegradedGroups, Fitness, Penalties, Penalty};
 pub use forward::{ForwardMethod, Tunnel, TunnelChecksum};
 pub use group_move::{FifoLines, GroupMove, MoveReceiver, MoveState, MoveSubject, MoveTarget};
 pub use hook::{Hook, HookSubject, MAX_HOOKS, NO_HOOK_TIMEOUT, Trigger};
-pub use ipvs::{ConnectionSync, IpvsSettings, IpvsValues};
+pub use ipvs::{ConnectionSync, IpvsSettings, IpvsValues, SyncMode};
 pub use key::{Access, Fingerprint, KeyId, PublicKey, Secret, TokenId};
 pub use labels::{Labels, MAX_LABELS, describe_labels};
 pub use lease_membership::{LeaseMembership, MembershipId};

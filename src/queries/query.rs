@@ -19,7 +19,7 @@ pub enum MachineQuery {
     Ipvs,
     /// The previous release sends this as a ping. The response has no events.
     Events(EventQuery),
-    /// Lists the IPVS connections to the VIPs that it holds.
+    /// Lists the IPVS connections to the VIPs that it holds, for the previous release's resync.
     Connections,
     /// Counts the open IPVS connections per VIP group.
     OpenConnections,
@@ -97,7 +97,6 @@ impl MachineResponse {
     accessor!(server_probes, ServerProbes, ServerResults);
     accessor!(restarting, Restarting, bool);
     accessor!(ipvs, Ipvs, Option<Listing>);
-    accessor!(connections, Connections, PackedConnections);
     accessor!(open_connections, OpenConnections, BTreeMap<VipName, OpenConnections>);
     accessor!(ipvs_state, IpvsState, IpvsState);
 

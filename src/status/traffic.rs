@@ -85,7 +85,7 @@ pub fn add_share(status: &mut Status, state: &ClusterState, node: &NodeName, tab
 /// Adds one director's traffic to a service and its servers.
 pub fn add_table(status: &mut ServiceStatus, state: &ClusterState, table: &Listing) {
     let Some(service) = state.rules.services.get(&status.name) else { return };
-    let is_synced = state.rules.ipvs.sync.is_some();
+    let is_synced = state.syncs(service);
     merge(&mut status.traffic, of_service(state, service, table), is_synced);
     let listed = listed_services(state, service, table);
     for server in &mut status.servers {

@@ -198,7 +198,7 @@ impl<'a> WarningInput<'a> {
     /// Warns of directors that would sync over the interface with their agent's address, but have
     /// no such interface.
     fn sync_interface(&self, rules: &RuleSet) -> Option<Warning> {
-        rules.ipvs.sync.as_ref().filter(|sync| sync.interface.is_none())?;
+        rules.ipvs.multicast().filter(|sync| sync.interface.is_none())?;
         let has_none =
             |name: &&NodeName| self.network(name).is_some_and(|network| network.off_network);
         let nodes: Vec<NodeName> = self.directors().filter(has_none).cloned().collect();

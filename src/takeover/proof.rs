@@ -79,7 +79,7 @@ impl Proof {
                 rival: None,
             })
         });
-        Self { routers: routers.collect(), syncs_connections: rules.ipvs.sync.is_some() }
+        Self { routers: routers.collect(), syncs_connections: rules.ipvs.multicast().is_some() }
     }
 
     /// The groups of which keepalived is MASTER.

@@ -70,12 +70,12 @@ pub fn connection_summary(
         None if usize::try_from(open).is_ok_and(|open| open > MAX_COPIED_CONNECTIONS) => {
             Some(format!(
                 "{open} open connections: a planned move copies at most {MAX_COPIED_CONNECTIONS}, \
-                 and a failover resets all, unless [ipvs.sync] is set"
+                 and a failover keeps only those that are synced"
             ))
         }
         None => Some(format!(
             "{open} open connections: a planned move keeps those without source NAT, and a \
-             failover resets all unless [ipvs.sync] is set"
+             failover only those that are synced"
         )),
     };
     let opening = (opening > 0).then(|| format!("{opening} still in handshake"));

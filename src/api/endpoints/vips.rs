@@ -100,7 +100,7 @@ pub struct MovedConnections {
     /// The number of open connections on the previous director.
     pub open: u64,
     /// The number that the new holder knows beforehand. It copies the others after a planned move.
-    /// `None` before a move without `[ipvs.sync]`: a planned move keeps them, a failover does not.
+    /// `None` before a move if sync does not fill that director's IPVS table.
     /// Connections through `source_nat` never count, because every move resets them.
     pub known: Option<u64>,
     /// True if `known` comes from a sample of the connections.

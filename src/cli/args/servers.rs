@@ -249,8 +249,8 @@ A drained server does not count towards `floor`. If no other server remains, the
 takes over. Without one, new clients get no response, so the command asks on a terminal and \
 refuses elsewhere, unless you pass --yes.
 
---wait counts active connections (ActiveConn in `ipvsadm -L`) over all directors; with \
-[ipvs.sync], each counts once. A TCP connection whose client has vanished counts until IPVS \
+--wait counts active connections (ActiveConn in `ipvsadm -L`) over all directors; one that \
+is synced counts once. A TCP connection whose client has vanished counts until IPVS \
 expires it after 15 minutes. UDP and firewall-mark services also count InActConn: a UDP flow \
 expires 5 minutes after its last datagram, or after `udp_timeout` in [ipvs].
 

@@ -142,6 +142,10 @@ impl ClusterView {
             .is_some_and(Holding::is_held)
     }
 
+    pub fn is_live(&self, node: &NodeName) -> bool {
+        self.nodes.get(node).is_some_and(|peer| peer.live)
+    }
+
     /// True if clients of the VIP group are sent to the node: it holds or announces the group.
     pub fn is_active(&self, node: &NodeName, vip: &VipName) -> bool {
         self.holds(node, vip) || self.nodes.get(node).is_some_and(|peer| peer.announces(vip))

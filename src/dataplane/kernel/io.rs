@@ -33,9 +33,9 @@ pub use super::addresses::io::{
 pub use super::fence::io as fence;
 pub use super::ipvs::io::{
     ImportResult, Ipvs, connections, connections_to, import_connections, inherited_connections,
-    load_modules, sample_connections, schedules_mid_stream,
-    sync_beacon::{Beacon, BeaconSocket},
-    table_size, visit_connections,
+    load_modules,
+    relay_daemons::{RelayDaemons, RelayError},
+    sample_connections, schedules_mid_stream, table_size, visit_connections,
 };
 pub use super::links::io::{
     arrivals::Arrivals,

@@ -7,6 +7,7 @@ pub(crate) mod io;
 pub(crate) mod listing;
 pub(crate) mod slices;
 pub(crate) mod sync_daemon;
+pub(crate) mod sync_entry;
 pub(crate) mod sync_message;
 pub mod table_size;
 pub mod wire;

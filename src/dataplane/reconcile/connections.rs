@@ -31,13 +31,15 @@ pub fn connections(
     let count = |target: &Target| {
         let service = state.rules.services.get(&target.service)?;
         let server = service.servers.get(&target.server)?;
+        let is_synced = state.syncs(service);
         let mut sum = ServerConnections::default();
         for key in service_keys(state, service) {
             let listed = tables.iter().filter_map(|table| listed_service(table, &key));
             let dests: Vec<&ListedDest> =
                 listed.filter_map(|service| listed_dest(service, server)).collect();
-            sum.open += combine(state, dests.iter().map(|dest| open_connections(&key, dest)));
-            sum.persistent += combine(state, dests.iter().map(|dest| u64::from(dest.persistent)));
+            sum.open += combine(is_synced, dests.iter().map(|dest| open_connections(&key, dest)));
+            sum.persistent +=
+                combine(is_synced, dests.iter().map(|dest| u64::from(dest.persistent)));
             sum.takes_new |= dests.iter().any(|dest| dest.dest.weight > 0);
         }
         Some((target.clone(), sum))
@@ -82,8 +84,8 @@ pub fn listed_dest<'a>(service: &'a ListedService, server: &RealServer) -> Optio
 
 /// Combines the directors' counts. With connection sync each director has all connections, so take
 /// the maximum.
-pub(super) fn combine(state: &ClusterState, each: impl Iterator<Item = u64>) -> u64 {
-    if state.rules.ipvs.sync.is_some() { each.max().unwrap_or_default() } else { each.sum() }
+pub(super) fn combine(is_synced: bool, each: impl Iterator<Item = u64>) -> u64 {
+    if is_synced { each.max().unwrap_or_default() } else { each.sum() }
 }
 
 /// The connections to a destination that may be in use. IPVS counts every UDP flow as inactive

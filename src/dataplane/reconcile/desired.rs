@@ -20,8 +20,8 @@ use crate::kernel::{
 };
 use lvs_base::clock::BootInstant;
 use lvs_model::{
-    ForwardMethod, GroupMode, Holding, Listener, RealServer, Role, Scheduler, Service, VipGroup,
-    VipName, Weight, shared::Shared, state::ClusterState,
+    ForwardMethod, GroupMode, Holding, Listener, RealServer, Role, Scheduler, Service, SyncMode,
+    VipGroup, VipName, Weight, shared::Shared, state::ClusterState,
 };
 use std::{
     cell::Cell,
@@ -255,9 +255,9 @@ fn ipvs_only_vips(input: &DesiredInput<'_>) -> BTreeSet<IpAddr> {
         .collect()
 }
 
-/// The settings for connection sync, if it is configured.
+/// The settings for connection sync by multicast, if it is configured.
 fn sync_settings(input: &DesiredInput<'_>) -> Vec<Setting> {
-    let Some(sync) = &input.state.rules.ipvs.sync else { return Vec::new() };
+    let SyncMode::Multicast(sync) = input.state.sync_mode() else { return Vec::new() };
     let interface =
         input.sync_interface.as_deref().or_else(|| input.observed.interface_with(input.address));
     interface.map_or_default(|interface| connection_sync(sync, interface))

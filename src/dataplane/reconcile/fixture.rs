@@ -169,6 +169,7 @@ pub fn director() -> ReconcileInputs {
         withdrawn: Default::default(),
         in_grace: [].into(),
         sync_interface: None,
+        is_relaying: None,
         virtual_mac_parents: [].into(),
         directors: [].into(),
     }

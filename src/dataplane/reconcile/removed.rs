@@ -212,6 +212,15 @@ impl Counter<'_> {
         keys: Vec<ServiceKey>,
         server: Option<&RealServer>,
     ) -> Removed {
+        let services = &self.state.rules.services;
+        let service = match &part {
+            RemovedPart::Vip(vip) => services.values().find(|service| service.vip == *vip),
+            RemovedPart::Service(name) | RemovedPart::Pool(name) => services.get(name),
+            RemovedPart::Server { target, .. } | RemovedPart::Method(target) => {
+                services.get(&target.service)
+            }
+        };
+        let is_synced = service.is_some_and(|service| self.state.syncs(service));
         let sum = |of: fn(&ServiceKey, &ListedDest) -> u64| -> u64 {
             let each = keys.iter().map(|key| {
                 let listed = self.tables.iter().filter_map(|table| listed_service(table, key));
@@ -219,7 +228,7 @@ impl Counter<'_> {
                     None => service.dests.iter().map(|dest| of(key, dest)).sum(),
                     Some(server) => listed_dest(service, server).map_or(0, |dest| of(key, dest)),
                 });
-                combine(self.state, counts)
+                combine(is_synced, counts)
             });
             each.sum()
         };

@@ -10,7 +10,7 @@ mod input_source;
 pub use input_source::InputSource;
 
 use super::{
-    Owned, ReconcileInputs, ReconcileReport,
+    Owned, ReconcileInputs, ReconcileReport, RelayPlan,
     desired::{Desired, ServiceCache, switched_dests},
     hashed::hashed,
     io::BootRecord,
@@ -403,6 +403,9 @@ impl<P: DataPlane> Reconciler<P> {
             Err(error) => return self.handle_read_error(inputs, &error, clock.now()),
         };
         let (mut wanted, observed) = self.desired(inputs, observed, now).await;
+        let foreign = foreign_services(&wanted, &observed, self.owned.claims());
+        self.report.relay = RelayPlan::new(inputs, &wanted, &observed, &foreign);
+        wanted.settings.extend_from_slice(self.report.relay.settings(inputs, &observed));
         self.plane.watch_settings(&wanted.settings);
         self.slow_start.record(&inputs.state.rules, &wanted.decisions, now);
         let mut problems = Vec::new();

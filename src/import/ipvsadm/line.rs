@@ -202,7 +202,7 @@ fn settings(words: &[String]) -> Result<ParsedCommand, String> {
         return Ok(ParsedCommand::Timeouts(timeouts));
     }
     let default = read.mcast_group.map_or_else(ConnectionSync::default, ConnectionSync::in_group);
-    Ok(ParsedCommand::Synchronise(ConnectionSync {
+    let sync = ConnectionSync {
         interface: read.mcast_interface,
         // A cluster needs a specific sync ID.
         id: if read.syncid == 0 { default.id } else { read.syncid },
@@ -210,7 +210,9 @@ fn settings(words: &[String]) -> Result<ParsedCommand, String> {
         port: read.mcast_port.unwrap_or(default.port),
         ttl: read.mcast_ttl.unwrap_or(default.ttl),
         max_bytes: read.sync_maxlen.unwrap_or(default.max_bytes),
-    }))
+        ..default
+    };
+    Ok(ParsedCommand::Synchronise(sync.with_keys()))
 }
 
 const SETTINGS: [&str; 2] = ["--set", "--start-daemon"];

@@ -147,7 +147,13 @@ fn timeouts_and_daemons_become_ipvs_settings() {
     }
     // Without options, the daemons get the cluster's defaults.
     let plain = parse("t", &format!("--start-daemon backup\n{table}")).unwrap().settings;
-    assert_eq!(plain, IpvsSettings { sync: Some(Default::default()), ..Default::default() });
+    assert_eq!(
+        plain,
+        IpvsSettings {
+            sync: Some(lvs_model::ConnectionSync::default().with_keys()),
+            ..Default::default()
+        }
+    );
     let other =
         parse("lvs.sh", &format!("{daemons}ipvsadm --start-daemon backup --syncid 8\n{table}"))
             .unwrap();

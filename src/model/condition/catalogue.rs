@@ -743,19 +743,13 @@ catalogue! {
         explanation: "`/proc/sys` is read-only, so the host must set what `kernel_not_programmed` \
             names; a director takes no group with a virtual MAC",
     }
-    SyncDaemonDown = "sync_daemon_down" {
+    SyncOff = "sync_off" {
         topic: Nodes,
         effect: AtRisk,
         causes: [],
-        severities: [Warning],
-        explanation: "connection sync has stopped",
-    }
-    SyncNotFlowing = "sync_not_flowing" {
-        topic: Nodes,
-        effect: AtRisk,
-        causes: [],
-        severities: [Warning],
-        explanation: "another director's sync messages have not arrived for 10 s",
+        severities: [Info],
+        explanation: "connection sync cannot run safely on a director, so a crash resets open \
+            connections",
     }
     HandoverRulesMissing = "handover_rules_missing" {
         topic: Nodes,

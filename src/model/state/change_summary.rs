@@ -23,6 +23,7 @@ pub fn summarise_change(old: &RuleSet, new: &RuleSet) -> String {
     parts.compare(&before.pools, &after.pools, |name| format!("pool {name}"));
     parts.compare(&before.checks, &after.checks, |name| format!("check {name}"));
     parts.setting(old.ipvs.sync.as_ref(), new.ipvs.sync.as_ref(), "connection sync");
+    parts.setting(old.ipvs.no_sync.then_some(&()), new.ipvs.no_sync.then_some(&()), "sync = false");
     let changed = [
         (before.defaults != after.defaults, "service defaults"),
         ((&old.ipvs.all, &old.ipvs.nodes) != (&new.ipvs.all, &new.ipvs.nodes), "IPVS settings"),

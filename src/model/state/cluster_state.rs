@@ -19,10 +19,10 @@ use super::{
     verdicts::{FailureKind, Verdict, VerdictReason, Verdicts},
 };
 use crate::{
-    Claim, ForwardMethod, Halt, LabelName, Labels, Level, Listener, MAX_LABELS, Maintenance,
-    MaintenanceChange, NodeId, NodeName, NodeRecord, PoolQuorum, RealServer, Role, Roles,
-    ServerSelector, Service, ServiceName, TimingProfile, VipGroup, VipName, ZoneName,
-    level::is_default, shared::Shared,
+    Claim, ForwardMethod, GroupMode, Halt, LabelName, Labels, Level, Listener, MAX_LABELS,
+    Maintenance, MaintenanceChange, NodeId, NodeName, NodeRecord, PoolQuorum, RealServer, Role,
+    Roles, ServerSelector, Service, ServiceName, SyncMode, TimingProfile, VipGroup, VipName,
+    ZoneName, level::is_default, shared::Shared,
 };
 use serde::{Deserialize, Serialize};
 use std::{
@@ -41,6 +41,8 @@ const FOLLOWS_FROM: Level = Level(3);
 const IDLE_ROLLBACK_FROM: Level = Level(5);
 /// Earlier standbys do not wait for a silent holder, so a holder must stop its units at once.
 const WAITS_FROM: Level = Level(7);
+/// The level from which every director can relay connection sync.
+const RELAYS_FROM: Level = Level(7);
 /// A server that returns within this many seconds gets its overrides back. Later it is more likely
 /// a new machine with the old name or address.
 const REMEMBERED_S: u64 = 3600;
@@ -132,7 +134,11 @@ impl ClusterState {
     }
 
     /// Fills the pools of `rules` with the members that they select.
-    pub fn with_members(&self, rules: RuleSet) -> RuleSet {
+    pub fn with_members(&self, mut rules: RuleSet) -> RuleSet {
+        // Below that level every `[ipvs.sync]` means multicast, and this cannot be stored.
+        if let Some(sync) = rules.ipvs.sync.as_mut().filter(|_| self.level < RELAYS_FROM) {
+            sync.names_defaults = false;
+        }
         reselect(&rules, &self.nodes, &self.labels).unwrap_or(rules)
     }
 
@@ -235,6 +241,38 @@ impl ClusterState {
             None if self.connections_survive_move(vip) => Duration::ZERO,
             None => self.timing.failover_wait(),
         }
+    }
+
+    pub fn sync_mode(&self) -> SyncMode<'_> {
+        let can_relay = self.level >= RELAYS_FROM;
+        match &self.rules.ipvs.sync {
+            Some(sync) if sync.has_keys() || !can_relay => SyncMode::Multicast(sync),
+            _ if can_relay && !self.rules.ipvs.no_sync => SyncMode::Relay,
+            _ => SyncMode::Off,
+        }
+    }
+
+    /// Whether the directors share entries of this service. The relay leaves out those that no move
+    /// can keep.
+    pub fn syncs(&self, service: &Service) -> bool {
+        let can_move = |server: &RealServer| server.forward != ForwardMethod::SourceNat;
+        match self.sync_mode() {
+            SyncMode::Off => false,
+            SyncMode::Multicast(_) => true,
+            SyncMode::Relay => {
+                self.rules.mode_of(&service.vip) != GroupMode::External
+                    && (service.persistence.is_some() || self.destinations(service).any(can_move))
+            }
+        }
+    }
+
+    /// The groups in which this node is a real server.
+    pub fn groups_served_by(&self, node: &NodeName) -> BTreeSet<VipName> {
+        let Some(node) = self.nodes.get(node) else { return BTreeSet::new() };
+        let is_here = |server: &RealServer| self.is_server_at(server, node.addr.ip());
+        let services = self.rules.services.values();
+        let served = services.filter(|service| self.destinations(service).any(is_here));
+        served.map(|service| service.vip.clone()).collect()
     }
 
     /// Connections are bound to the holder if they end there, or if servers know it as their peer.

@@ -217,7 +217,9 @@ fn ipvs_lines(settings: &IpvsSettings) -> BTreeMap<String, String> {
             .map(|(name, value)| (format!("ipvs {name} on {node}"), value.clone()))
             .collect::<Vec<_>>()
     };
-    let sync = settings.sync.iter().map(|sync| ("ipvs sync".to_owned(), sync.to_string()));
+    let sync = settings.sync.as_ref().map(ToString::to_string);
+    let sync = sync.or_else(|| settings.no_sync.then(|| "off".to_owned()));
+    let sync = sync.map(|sync| ("ipvs sync".to_owned(), sync));
     all.chain(settings.nodes.iter().flat_map(of_node)).chain(sync).collect()
 }
 

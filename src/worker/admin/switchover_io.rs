@@ -10,7 +10,7 @@ use lvs_cluster::gossip::ClusterView;
 use lvs_events::EventQuery;
 use lvs_handover::{MoveVip, VipMoved, vrrp_delay};
 use lvs_model::{
-    GroupMode, Holding, NodeName, VipName,
+    GroupMode, Holding, NodeName, SyncMode, VipName,
     bgp::{Evidence, Route},
 };
 use lvs_queries::{MachineQuery, MachineResponse, OpenConnections};
@@ -112,7 +112,13 @@ pub async fn next_holder(member: &Member, group: &VipName) -> Option<NextHolder>
     let next = member.with_status_input(None, |sources| successor(sources, group))?;
     let open = open_connections(member, slice::from_ref(&next)).await;
     let to = next.to?;
-    let are_synced = member.state().rules.ipvs.sync.is_some();
+    let state = member.state();
+    let are_synced = match state.sync_mode() {
+        SyncMode::Off => false,
+        SyncMode::Multicast(_) => true,
+        // A real server keeps relayed entries out of IPVS until it takes over.
+        SyncMode::Relay => !state.groups_served_by(&to).contains(group),
+    };
     Some(NextHolder {
         connections: connections(&open, group, (&next.from, &to), are_synced)?,
         node: to,

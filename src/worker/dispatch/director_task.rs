@@ -21,7 +21,7 @@ use lvs_dataplane::{
 };
 use lvs_diagnostics::{ConditionBoard, HostFacts, Replica, local_names};
 use lvs_director::{
-    NewAddresses, Policy, PolicyDecisions, PolicyInputs, Primaries, RoleInputs, SyncRestarts,
+    NewAddresses, Policy, PolicyDecisions, PolicyInputs, Primaries, RoleInputs, SyncProgress,
     UnitStates, allow_for_omitted, group_specs, hold_blockers, in_maintenance, not_ready_reason,
     with_head_starts,
 };
@@ -85,7 +85,7 @@ pub struct DirectorInputs {
     pub tracks: watch::Receiver<Arc<TrackStates>>,
     pub units: watch::Receiver<UnitStates>,
     /// The sync restarts up to which other directors' connections have been copied.
-    pub resynced: watch::Receiver<SyncRestarts>,
+    pub sync: watch::Receiver<SyncProgress>,
     pub vip_probes: watch::Receiver<VipProbeReport>,
     pub bgp: watch::Receiver<BgpReport>,
     pub host_penalties: watch::Receiver<Penalties>,
@@ -137,7 +137,7 @@ impl DirectorInputs {
             changed = self.blockers.changed() => changed,
             changed = self.tracks.changed() => changed,
             changed = self.units.changed() => changed,
-            changed = self.resynced.changed() => changed,
+            changed = self.sync.changed() => changed,
             changed = self.vip_probes.changed() => changed,
             changed = self.bgp.changed() => changed,
             changed = self.host_penalties.changed() => changed,
@@ -448,7 +448,7 @@ impl DirectorTask {
             tracks: &current.tracks,
             primaries: &self.records,
             units: &current.units,
-            resynced: &self.inputs.resynced.borrow_and_update(),
+            sync: &self.inputs.sync.borrow_and_update(),
             vip_probes: &self.inputs.vip_probes.borrow_and_update(),
             bgp_penalties: &self.inputs.bgp.borrow_and_update().faults,
             host_penalties: &self.inputs.host_penalties.borrow_and_update(),
@@ -503,6 +503,7 @@ impl DirectorTask {
             kept_whole: decisions.kept_whole.clone(),
             in_grace: decisions.in_grace.clone(),
             sync_interface: lvs_director::sync_interface(state, config),
+            is_relaying: self.inputs.sync.borrow().is_relaying,
             virtual_mac_parents: lvs_director::virtual_mac_parents(state, config, &current.host),
             directors: projections::director_links(&roles, state, &current.view),
             roles,

@@ -10,7 +10,6 @@ use lvs_cluster::{
 };
 use lvs_dataplane::reconcile::{ReconcileInputs, ReconcileReport};
 use lvs_diagnostics::{ConditionBoard, HostFacts, Replica, VipProber};
-use lvs_director::SyncRestarts;
 use lvs_events::{ClaimTimes, EventLog, NotifyErrors, ProgressByReceiver, VrrpPriorities};
 use lvs_handover::{Handovers, Mover, OwnVips};
 use lvs_health::{HealthInputs, ProbeStats, SelfReports, TrackStates};
@@ -48,7 +47,6 @@ pub struct Channels {
     /// The director task updates them, and so does an administrator's override.
     pub primaries: watch::Sender<Arc<RoleRecords>>,
     /// The sync restarts up to which other directors' connections have been copied.
-    pub resynced: Watch<SyncRestarts>,
     pub vip_report: Watch<Option<VipReport>>,
     pub check_results: Watch<CheckResults>,
     pub node_state: Watch<Arc<NodeState>>,
@@ -139,6 +137,7 @@ impl Channels {
             kept_whole: BTreeSet::new(),
             in_grace: BTreeSet::new(),
             sync_interface: None,
+            is_relaying: None,
             virtual_mac_parents: BTreeSet::new(),
             directors: BTreeMap::new(),
         };
@@ -162,7 +161,6 @@ impl Channels {
             primaries: watch::Sender::new(
                 primaries_io::read(&config.data_dir, raft.cluster_id()).into(),
             ),
-            resynced: watch::channel(SyncRestarts::default()),
             vip_report: watch::channel(None),
             check_results: watch::channel(CheckResults::default()),
             node_state: watch::channel(Arc::new(node_state)),

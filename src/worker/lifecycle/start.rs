@@ -49,7 +49,7 @@ use lvs_diagnostics::{
 };
 use lvs_director::ResourcesTask;
 use lvs_events::{MoveNotifier, MoveSources};
-use lvs_handover::{ConnectionResync, Relocation};
+use lvs_handover::Relocation;
 use lvs_health::{
     LocalNode, NetworkProber, ScriptRunner,
     path_probe::{self, PathProber},
@@ -363,16 +363,14 @@ impl MemberParts {
             errors: channels.hook_errors.0.clone(),
         };
         self.run("resources", |stop| resources.run(self.loaded.clone(), stop));
-        self.run("sync flow", |stop| {
-            lvs_handover::watch_sync_flow(machine.clone(), channels.handovers.clone(), stop)
+        self.run("sync relay", |stop| {
+            lvs_handover::relay_sync(channels.handovers.clone(), channels.conditions.clone(), stop)
         });
         let relocation = Relocation { mover, raft: raft.clone() };
         self.run("relocation", |stop| relocation.run(stop));
-        let report = channels.report.1.clone();
-        let resynced = channels.resynced.0.clone();
-        let handovers = channels.handovers.clone();
-        let resync = ConnectionResync { machine, handovers, raft: raft.clone(), report, resynced };
-        self.run("connection resync", |stop| resync.run(stop));
+        self.run("connection resync", |stop| {
+            lvs_handover::resync(channels.handovers.clone(), stop)
+        });
     }
 
     fn start_gossip(&self, channels: &Channels, generation: u64) {
@@ -594,7 +592,7 @@ impl MemberParts {
             blockers: channels.blockers.clone(),
             tracks: channels.tracks.1.clone(),
             units: channels.vips.resources.states.subscribe(),
-            resynced: channels.resynced.1.clone(),
+            sync: channels.handovers.progress.subscribe(),
             vip_probes: channels.vip_probes.1.clone(),
             bgp: channels.bgp.reports(),
         };

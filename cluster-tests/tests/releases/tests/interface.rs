@@ -97,7 +97,13 @@ fn the_command_line_loses_nothing() {
 
 #[test]
 fn condition_codes_are_still_defined() {
-    let retired = ["vip_probe_disputed", "vip_probe_never_passed", "vip_probe_slowed"];
+    let retired = [
+        "vip_probe_disputed",
+        "vip_probe_never_passed",
+        "vip_probe_slowed",
+        "sync_daemon_down",
+        "sync_not_flowing",
+    ];
     let release = previous_release();
     let lost = items(&release).into_iter().filter(|[_, kind, code]| {
         kind == "condition"

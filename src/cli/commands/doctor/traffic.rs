@@ -46,7 +46,7 @@ fn runs_here(facts: &DoctorFacts, server: &RealServer) -> bool {
 fn between_directors(facts: &DoctorFacts, rules: &RuleSet) -> Vec<RequiredTraffic> {
     let node = examined_node(facts);
     let routers = rules.vips.values().filter_map(|group| node.vrrp(group));
-    let sync = rules.ipvs.sync.iter().map(|sync| {
+    let sync = rules.ipvs.multicast().map(|sync| {
         let mut traffic = node.sent_by_nodes(one_port(Protocol::Udp, sync.port), sync.group);
         if let Some(name) = sync.interface.as_ref().filter(|name| facts.links.contains_key(*name)) {
             traffic.packet.input = node.device(name);

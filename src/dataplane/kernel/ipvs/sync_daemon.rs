@@ -14,8 +14,8 @@ pub const STOPPED: &str = "stopped";
 /// Appended to the value of a daemon whose interface or start-up settings have changed since it
 /// started.
 pub const OUTDATED: &str = " (outdated)";
-/// The group of the private daemon; see [`SyncDaemon::private`].
-const PRIVATE_GROUP: IpAddr = IpAddr::V4(Ipv4Addr::new(239, 255, 76, 86));
+/// The group of the private daemons; see [`SyncDaemon::private`].
+pub(crate) const PRIVATE_GROUP: Ipv4Addr = Ipv4Addr::new(239, 255, 76, 86);
 /// `IP_VS_SYNC_GROUP`. The private daemon has it if only the socket option could start it.
 const DEFAULT_GROUP: IpAddr = IpAddr::V4(Ipv4Addr::new(224, 0, 0, 81));
 
@@ -38,7 +38,7 @@ pub struct SyncDaemon {
 impl SyncDaemon {
     /// The daemon that the cluster configuration asks for on this interface.
     pub fn wanted(is_master: bool, sync: &ConnectionSync, interface: &str) -> Self {
-        let ConnectionSync { interface: _, id, group, port, ttl, max_bytes } = *sync;
+        let ConnectionSync { id, group, port, ttl, max_bytes, .. } = *sync;
         let interface = interface.to_owned();
         let id = id.into();
         let group = SocketAddr::new(group, port);
@@ -46,9 +46,9 @@ impl SyncDaemon {
     }
 
     /// A backup daemon on `lo`, which no other machine can reach. A sync daemon is the only way to
-    /// insert connections, so a director without `[ipvs.sync]` runs this one during a move.
+    /// insert connections, so a director without sync runs this one during a move.
     pub fn private(id: u8, port: u16) -> Self {
-        let group = SocketAddr::new(PRIVATE_GROUP, port);
+        let group = SocketAddr::from((PRIVATE_GROUP, port));
         Self {
             is_master: false,
             interface: "lo".to_owned(),
@@ -59,9 +59,9 @@ impl SyncDaemon {
         }
     }
 
-    /// Returns true for a daemon from [`SyncDaemon::private`].
+    /// Returns true for a daemon from [`SyncDaemon::private`], and for those of the relay.
     pub fn is_private(&self) -> bool {
-        self.interface == "lo" && [PRIVATE_GROUP, DEFAULT_GROUP].contains(&self.group.ip())
+        self.interface == "lo" && [PRIVATE_GROUP.into(), DEFAULT_GROUP].contains(&self.group.ip())
     }
 
     /// Parses the `Display` form.

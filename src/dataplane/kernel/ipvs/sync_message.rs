@@ -1,4 +1,4 @@
-//! Encodes connections as IPVS sync messages, version 1 (`net/netfilter/ipvs/ip_vs_sync.c`). No
+//! Encodes connections as IPVS sync entries, version 1 (`net/netfilter/ipvs/ip_vs_sync.c`). No
 //! I/O.
 
 use super::listing::Connection;
@@ -14,19 +14,14 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
-/// Sizes of the message header, and of a connection without its addresses.
-const HEADER_BYTES: usize = 8;
-const CONNECTION_BYTES: usize = 24;
-/// A message's connection count is one byte.
-const MAX_PER_MESSAGE: usize = 255;
-/// `SYNC_PROTO_VER`
-const VERSION: u8 = 1;
+/// The size of a connection without its addresses.
+pub(super) const CONNECTION_BYTES: usize = 24;
 /// `IP_VS_CONN_F_NOOUTPUT`: responses bypass the director.
 const FLAG_NO_OUTPUT: u32 = 0x80;
 /// `IP_VS_CONN_F_INACTIVE`
-const FLAG_INACTIVE: u32 = 0x100;
+pub(super) const FLAG_INACTIVE: u32 = 0x100;
 /// `IP_VS_CONN_F_TEMPLATE`: a persistence template.
-const FLAG_TEMPLATE: u32 = 0x1000;
+pub(super) const FLAG_TEMPLATE: u32 = 0x1000;
 
 /// `ip_vs_check_template` gives this server port to a template whose server is unavailable.
 const INVALID_PORT: u16 = 0xffff;
@@ -77,7 +72,7 @@ pub struct SyncRoute {
 /// The reason for importing connections.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ImportMode {
-    /// `[ipvs.sync]` has missed some. Existing entries stay.
+    /// Sync has missed some. Existing entries stay.
     Resync,
     /// The sender still forwards for these virtual addresses, so its entries replace those here.
     /// Starts the private daemon if no other runs.
@@ -275,37 +270,21 @@ fn parse_protocol(name: &str) -> Option<Protocol> {
     }
 }
 
-/// Encodes the connections as datagrams of at most `max_bytes` for sync ID `id`.
-pub fn messages(
-    id: u8,
-    max_bytes: usize,
-    connections: &[(SyncedConnection, SyncRoute)],
-) -> Vec<Vec<u8>> {
-    let mut messages = Vec::new();
-    let mut rest = connections;
-    while !rest.is_empty() {
-        let mut length = HEADER_BYTES;
-        let fits = |(connection, _): &&(SyncedConnection, SyncRoute)| {
-            length += connection.length();
-            length <= max_bytes
-        };
-        let count = rest.iter().take(MAX_PER_MESSAGE).take_while(fits).count().max(1);
-        let (batch, later) = rest.split_at(count);
-        rest = later;
-        let length =
-            HEADER_BYTES + batch.iter().map(|(connection, _)| connection.length()).sum::<usize>();
-        let mut message = vec![0, id];
-        message.extend(u16::try_from(length).unwrap_or(u16::MAX).to_be_bytes());
-        message.extend([u8::try_from(count).unwrap_or(u8::MAX), VERSION, 0, 0]);
-        batch.iter().for_each(|(connection, route)| connection.write(*route, &mut message));
-        messages.push(message);
-    }
-    messages
+/// Encodes the connections as a sequence of [entries](super::sync_entry::SyncEntry).
+pub fn encode(connections: &[(SyncedConnection, SyncRoute)]) -> Vec<u8> {
+    let mut entries = Vec::new();
+    connections.iter().for_each(|(connection, route)| connection.write(*route, &mut entries));
+    entries
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kernel::ipvs::sync_entry::{self, SyncEntry};
+
+    fn messages(id: u8, max_bytes: usize, all: &[(SyncedConnection, SyncRoute)]) -> Vec<Vec<u8>> {
+        sync_entry::messages(id, max_bytes, &SyncEntry::all(&encode(all)).collect::<Vec<_>>())
+    }
     use crate::kernel::{Dest, Family, ServiceOptions};
     use lvs_model::{ForwardMethod, Scheduler, Weight};
 

@@ -168,6 +168,7 @@ impl Compiler<'_> {
             Field::EtherType => meta(libc::NFT_META_PROTOCOL),
             Field::Iif => meta(libc::NFT_META_IIF),
             Field::Oif => meta(libc::NFT_META_OIF),
+            Field::SocketUser => meta(libc::NFT_META_SKUID),
             Field::LinkType => meta(libc::NFT_META_IIFTYPE),
             Field::EtherSaddr => payload(libc::NFT_PAYLOAD_LL_HEADER, 6, 6),
             Field::Saddr if is_ipv6 => network(8, 16),

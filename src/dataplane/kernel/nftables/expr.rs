@@ -98,6 +98,8 @@ pub enum Field {
     EtherType,
     Iif,
     Oif,
+    /// `meta skuid`
+    SocketUser,
     /// `meta iiftype`
     LinkType,
     /// `ether saddr`

@@ -5,6 +5,7 @@ pub mod handover;
 pub mod local_clients;
 pub mod mss;
 pub mod one_way;
+pub mod private_sync;
 pub mod probe_bypass;
 pub mod refusals;
 pub mod reply;

@@ -318,7 +318,7 @@ pub const ALL_RP_FILTER: &str = "net/ipv4/conf/all/rp_filter";
 /// Sync each connection as soon as it is established, and every 30 s while it carries packets
 /// (`ip_vs_sync_conn_needed` in `net/netfilter/ipvs/ip_vs_sync.c`). The kernel's default counts
 /// packets, so other directors would forget a quiet connection.
-static SYNC_SYSCTLS: [Setting; 5] = [
+pub static SYNC_SYSCTLS: [Setting; 5] = [
     Setting::new("net/ipv4/vs/sync_threshold", "3 0", AlsoAccepts::Nothing),
     Setting::new("net/ipv4/vs/sync_refresh_period", "30", AlsoAccepts::Nothing),
     // Repeat after 4 s, since a datagram may be lost.

@@ -195,6 +195,7 @@ impl CachedInputs {
             in_grace,
             withdrawn,
             sync_interface: _,
+            is_relaying: _,
             virtual_mac_parents: _,
             directors: _,
         } = inputs;

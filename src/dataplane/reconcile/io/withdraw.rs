@@ -5,7 +5,7 @@ use crate::{
     kernel::{
         DataPlane, DataPlaneError, IpvsUse, StepFailure,
         addresses::io::address::{AddressError, Addresses},
-        io::{Linux, RefusalTables, delete_bgp_links},
+        io::{Ipvs, Linux, RefusalTables, delete_bgp_links},
     },
     reconcile::{claims::Claims, desired::Desired, plan::plan},
 };
@@ -61,6 +61,8 @@ pub async fn restore_kernel(data_dir: &Path) -> Result<usize, RestoreError> {
     delete_bgp_links(&Addresses::open()?).await?;
     // Without an agent they have no effect, so a kernel without nftables is no error.
     RefusalTables::remove().ok();
+    // They must not outlast the services, and a killed agent leaves them behind.
+    Ipvs::default().stop_private_daemons().await.ok();
     let mut data_plane = Linux::open(data_dir)?;
     let mut owned = Owned::open(data_dir)?;
     Ok(withdraw(&mut data_plane, &mut owned).await?)

@@ -25,6 +25,7 @@ pub(super) fn read(
     problems: &mut ProblemCollector<'_>,
 ) -> Located<ConnectionSync> {
     let at = table.at;
+    let has_keys = table.own().next().is_some();
     let group = table.optional("group", text(group), problems);
     let sync =
         group.map_or_else(ConnectionSync::default, |group| ConnectionSync::in_group(group.value));
@@ -41,8 +42,9 @@ pub(super) fn read(
         port: port.map_or(sync.port, |found| found.value),
         ttl: ttl.map_or(sync.ttl, |found| found.value),
         max_bytes: max_bytes.map_or(sync.max_bytes, |found| found.value),
+        names_defaults: false,
     };
-    Located { value, at }
+    Located { value: if has_keys { value.with_keys() } else { value }, at }
 }
 
 fn group(text: &str) -> Decoded<IpAddr> {
@@ -69,9 +71,12 @@ pub(super) fn check<'v>(
 }
 
 pub(super) fn write(out: &mut String, sync: &ConnectionSync) -> fmt::Result {
-    let ConnectionSync { interface, id, group, port, ttl, max_bytes } = sync;
+    let ConnectionSync { interface, id, group, port, ttl, max_bytes, names_defaults } = sync;
     let default = ConnectionSync::in_group(*group);
     writeln!(out, "\n  [ipvs.sync]")?;
+    if *names_defaults {
+        writeln!(out, "  id = {id}")?;
+    }
     interface
         .iter()
         .try_for_each(|interface| writeln!(out, "  interface = {}", quoted(interface)))?;

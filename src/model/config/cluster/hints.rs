@@ -14,7 +14,7 @@ pub(super) const MISPLACED_TABLE_HINTS: [(&str, &str); 13] = [
     ("rule", "did you mean [[vip.rule]], below its [[vip]]?"),
     ("server", "did you mean [[service.server]], below its [[service]]?"),
     ("service", "did you mean the top-level [[service]]?"),
-    ("sync", "did you mean [ipvs.sync], for connection sync?"),
+    ("sync", "did you mean `sync` in [ipvs], for connection sync?"),
     ("vip", "did you mean the top-level [[vip]]?"),
     ("vrrp", "did you mean [vip.vrrp], below its [[vip]]?"),
 ];

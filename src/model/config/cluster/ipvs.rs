@@ -4,7 +4,7 @@ use super::{connection_sync, hints::MISPLACED_TABLE_HINTS};
 use crate::{
     DurationText, IpvsSettings, IpvsValues, NodeName,
     config::{
-        document::{Decoded, TableReader, clip, parsed, text},
+        document::{Decoded, TableReader, boolean, clip, parsed, text},
         problem::ProblemCollector,
         value::{self, quoted},
     },
@@ -28,9 +28,12 @@ pub(super) fn read(
 ) -> IpvsSettings {
     let all = values(&mut table, "[ipvs.sysctl]", problems);
     let nodes = table.table("node", "[ipvs.node]", problems);
-    let sync = table
-        .table("sync", "[ipvs.sync]", problems)
-        .map(|table| connection_sync::read(table, problems));
+    let (sync, no_sync) = if matches!(table.peek("sync"), Some(DeValue::Boolean(_))) {
+        (None, table.optional("sync", boolean, problems).is_some_and(|is_on| !is_on.value))
+    } else {
+        let sync = table.table("sync", "[ipvs.sync]", problems);
+        (sync.map(|table| connection_sync::read(table, problems)), false)
+    };
     table.finish_with_hints(&MISPLACED_TABLE_HINTS, problems);
     let nodes = nodes
         .map_or_default(|table| table.each_table(value::node_name, "[ipvs.node.NAME]", problems));
@@ -43,7 +46,7 @@ pub(super) fn read(
     if let Some(sync) = &sync {
         connection_sync::check(sync, nodes.values().chain([&all]), problems);
     }
-    IpvsSettings { all, nodes, sync: sync.map(|sync| sync.value) }
+    IpvsSettings { all, nodes, sync: sync.map(|sync| sync.value), no_sync }
 }
 
 /// Parses the timeouts and the sysctl subtable, whose header is `title`.
@@ -97,12 +100,17 @@ fn setting(value: &DeValue<'_>) -> Decoded<String> {
 }
 
 pub(super) fn write(out: &mut String, settings: &IpvsSettings) -> fmt::Result {
-    if !settings.all.is_empty() || settings.sync.is_some() {
+    if !settings.all.is_empty() || settings.sync.is_some() || settings.no_sync {
+        writeln!(out, "[ipvs]")?;
+        if settings.no_sync {
+            writeln!(out, "sync = false")?;
+        }
         write_values(out, "ipvs", &settings.all)?;
     }
     for (node, values) in &settings.nodes {
-        writeln!(out)?;
-        write_values(out, &format!("ipvs.node.{}", quoted(node.as_str())), values)?;
+        let table = format!("ipvs.node.{}", quoted(node.as_str()));
+        writeln!(out, "\n[{table}]")?;
+        write_values(out, &table, values)?;
     }
     settings.sync.iter().try_for_each(|sync| connection_sync::write(out, sync))
 }
@@ -110,7 +118,6 @@ pub(super) fn write(out: &mut String, settings: &IpvsSettings) -> fmt::Result {
 fn write_values(out: &mut String, table: &str, values: &IpvsValues) -> fmt::Result {
     let (timeouts, sysctls): (Vec<_>, Vec<_>) =
         values.iter().partition(|(name, _)| TIMEOUTS.contains(&name.as_str()));
-    writeln!(out, "[{table}]")?;
     for (name, seconds) in timeouts {
         let timeout = Duration::from_secs(seconds.parse().unwrap_or_default());
         writeln!(out, "{name} = {}", quoted(&DurationText(timeout).to_string()))?;

@@ -56,11 +56,12 @@ fn ipvs() -> Vec<Key> {
             "Overrides for the director NAME. It takes the timeouts and the `sysctl` table of \
              `[ipvs]`.",
         ),
-        Key::table("sync", sync()).about(
-            "Connection sync, so that open connections survive a failover. An empty table is \
-             enough. Servers must be in the address family of their VIPs. Do not set the \
-             sysctls `sync_version`, `sync_threshold`, `sync_refresh_period` or \
-             `sync_retries`; `backup_only = 1` is refused.",
+        Key::table("sync", sync()).or_switch().about(
+            "Directors sync their connections by themselves, unless `[ipvs]` has `sync = false`. \
+             With any of these keys they use the kernel's unauthenticated multicast instead, to \
+             share connections with keepalived. Servers must then be in the address family of \
+             their VIPs. Do not set the sysctls `sync_version`, `sync_threshold`, \
+             `sync_refresh_period` or `sync_retries`; `backup_only = 1` is refused.",
         ),
     ];
     [ipvs_values(), own].concat()

@@ -1,6 +1,6 @@
 //! One key of a configuration file: its kind of value, its default and its description.
 
-use super::kinds::{map, or_false, table_ref, tables};
+use super::kinds::{any_of, map, or_false, switch, table_ref, tables};
 use serde_json::Value;
 
 /// A key. Its texts are in the manual's Markdown, with links relative to docs/.
@@ -81,6 +81,11 @@ impl Key {
             Shape::Named => map(table_ref(table.definition)),
         };
         Self { table: Some(table), ..Self::new(name, kind) }
+    }
+
+    /// Allows `true` and `false` in place of a table.
+    pub(super) fn or_switch(self) -> Self {
+        Self { kind: any_of([self.kind, switch()]), ..self }
     }
 
     /// Makes the schema demand the key. One that is required only sometimes uses `if_absent`.

@@ -31,7 +31,9 @@ async fn import(
     within: Duration,
 ) -> ImportResult {
     let list = ConnectionList::partial(entries);
-    import_connections(&mut Ipvs::default(), list, mode, BootClock.now() + within).await.unwrap()
+    import_connections(&mut Ipvs::default(), list, mode, false, BootClock.now() + within)
+        .await
+        .unwrap()
 }
 
 fn after_move(replaces_for: Duration) -> ImportMode {

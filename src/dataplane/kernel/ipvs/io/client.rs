@@ -153,7 +153,7 @@ impl Ipvs {
     pub async fn change(&mut self, steps: &[&IpvsStep]) -> Vec<StepFailure> {
         if steps.iter().any(|step| mixed_families::conflicts_with_daemon(step)) {
             // An import starts it again for what is missing. If it stays, the step reports that.
-            self.stop_private_daemon().await.ok();
+            self.stop_private_daemons().await.ok();
         }
         let (mut socket, family) = match self.connect().await {
             Ok(connected) => connected,
@@ -366,14 +366,27 @@ impl Ipvs {
         Ok(())
     }
 
-    /// Stops the daemon that `import_connections` may have started, and no other.
-    pub async fn stop_private_daemon(&mut self) -> Result<(), DataPlaneError> {
+    /// Stops the agent's daemons on `lo`, and no others.
+    pub async fn stop_private_daemons(&mut self) -> Result<(), DataPlaneError> {
+        for daemon in self.private_daemons().await? {
+            self.set_daemon(daemon.is_master, None).await?;
+        }
+        Ok(())
+    }
+
+    /// Stops the daemon that `import_connections` may have started. The relay has a master too.
+    pub async fn stop_import_daemon(&mut self) -> Result<(), DataPlaneError> {
+        match self.private_daemons().await?[..] {
+            [SyncDaemon { is_master: false, .. }] => self.set_daemon(false, None).await,
+            _ => Ok(()),
+        }
+    }
+
+    async fn private_daemons(&mut self) -> Result<Vec<SyncDaemon>, DataPlaneError> {
         match self.daemons().await.map_err(permission) {
-            Ok(daemons) if daemons.iter().any(SyncDaemon::is_private) => {
-                self.set_daemon(false, None).await
-            }
+            Ok(daemons) => Ok(daemons.into_iter().filter(SyncDaemon::is_private).collect()),
             // A process that may not list daemons has started none.
-            Ok(_) | Err(DataPlaneError::NotPermitted) => Ok(()),
+            Err(DataPlaneError::NotPermitted) => Ok(Vec::new()),
             Err(error) => Err(error),
         }
     }

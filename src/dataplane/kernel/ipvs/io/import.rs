@@ -2,8 +2,8 @@
 //! daemon.
 //!
 //! A message overwrites the entry of its connection, which may be newer. So an import lists the
-//! local table first. Where that takes too long, it leaves the table to `[ipvs.sync]`, or without
-//! sync sends only open connections.
+//! local table first. Where that takes too long, it leaves the table to sync, or without sync
+//! sends only open connections.
 
 use super::{
     client::Ipvs,
@@ -13,7 +13,10 @@ use super::{
 use crate::kernel::{
     Completeness, ConnectionList, DataPlaneError, Forward, IPVS_SYSCTLS, IpvsService, IpvsUse,
     ServiceKey, SyncDaemon,
-    ipvs::sync_message::{ImportMode, SyncRoute, SyncedConnection, messages},
+    ipvs::{
+        sync_entry::{SyncEntry, messages},
+        sync_message::{ImportMode, SyncRoute, SyncedConnection, encode},
+    },
 };
 use lvs_base::clock::{BootClock, BootInstant, Clock};
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
@@ -40,7 +43,7 @@ const MAX_FAILED_ROUNDS: u32 = 5;
 /// The daemon has usually caught up after this time.
 const SETTLE_DELAY: Duration = Duration::from_millis(5);
 /// Entries with a timeout of one second are gone after this time.
-const EXPIRY_DELAY: Duration = Duration::from_millis(1200);
+pub(super) const EXPIRY_DELAY: Duration = Duration::from_millis(1200);
 
 type Routed = (SyncedConnection, SyncRoute);
 
@@ -57,10 +60,12 @@ pub struct ImportResult {
 
 /// Imports the connections that this director's tables would forward in the same way.
 /// Listings of the local table end at `deadline`. Cancellation may leave the import incomplete.
+/// `is_relayed` says whether the relay keeps the local entries of these connections up to date.
 pub async fn import_connections(
     ipvs: &mut Ipvs,
     list: ConnectionList,
     mode: ImportMode,
+    is_relayed: bool,
     deadline: BootInstant,
 ) -> Result<ImportResult, DataPlaneError> {
     let ConnectionList { entries, completeness } = list;
@@ -77,18 +82,20 @@ pub async fn import_connections(
         sleep(SETTLE_DELAY).await;
         return Ok(ImportResult { known: forwarded.len(), ..ImportResult::default() });
     }
+    let is_multicast = |daemon: &SyncDaemon| !daemon.is_master && !daemon.is_private();
+    let has_sync = is_relayed || ipvs.daemons().await?.iter().any(is_multicast);
     // Sync is more current than the list of a table that is too large or too busy to complete.
     if let ImportMode::BeforeMove(addresses) = &mode
         && let Some(daemon) = backup_daemon(ipvs, &mode).await?
-        && (daemon.is_private() || completeness.is_complete())
+        && (!has_sync || completeness.is_complete())
     {
         let mut entries = forwarded.clone();
         // Sync may have reported that a client has reused the port.
-        entries.retain(|(connection, _)| daemon.is_private() || !connection.is_closing());
+        entries.retain(|(connection, _)| !has_sync || !connection.is_closing());
         let list = ConnectionList { entries, completeness };
-        overwrite(&daemon, &list, addresses.clone(), deadline).await?;
+        overwrite(&daemon, &list, addresses.clone(), has_sync, deadline).await?;
     }
-    add_missing(ipvs, forwarded, &mode, deadline).await
+    add_missing(ipvs, forwarded, &mode, has_sync, deadline).await
 }
 
 /// Sends the connections that the local table lacks, until it has them.
@@ -96,6 +103,7 @@ async fn add_missing(
     ipvs: &mut Ipvs,
     connections: Vec<Routed>,
     mode: &ImportMode,
+    has_sync: bool,
     deadline: BootInstant,
 ) -> Result<ImportResult, DataPlaneError> {
     let all = connections.len();
@@ -110,9 +118,10 @@ async fn add_missing(
         sleep(SETTLE_DELAY).await;
     }
     // Without sync, nothing else brings these connections here.
-    if !search.is_complete()
+    if !has_sync
+        && !search.is_complete()
         && matches!(mode, ImportMode::AfterMove { .. })
-        && let Some(daemon) = backup_daemon(ipvs, mode).await?.filter(SyncDaemon::is_private)
+        && let Some(daemon) = backup_daemon(ipvs, mode).await?
     {
         let open: Vec<_> = unseen.iter().filter(|(entry, _)| entry.is_open()).cloned().collect();
         inject(&daemon, &open).await?;
@@ -176,6 +185,7 @@ async fn overwrite(
     daemon: &SyncDaemon,
     list: &ConnectionList<Routed>,
     addresses: BTreeSet<IpAddr>,
+    has_sync: bool,
     deadline: BootInstant,
 ) -> Result<(), DataPlaneError> {
     inject(daemon, &list.entries).await?;
@@ -200,7 +210,7 @@ async fn overwrite(
     let servers: BTreeSet<_> = expiring.iter().map(|(template, _)| template.ends[2].ip()).collect();
     for OwnEntry { expiry, is_open } in own.entries {
         let may_pin = !expiry.is_template() && servers.contains(&expiry.ends[2].ip());
-        let is_stale = daemon.is_private() && (!is_open || list.completeness.is_complete());
+        let is_stale = !has_sync && (!is_open || list.completeness.is_complete());
         if may_pin && (is_stale || sent.contains_key(&expiry.key())) {
             // The kernel ignores the route of a connection that it has.
             expiring.push((expiry, SyncRoute { forward: Forward::Direct, mark: 0 }));
@@ -301,13 +311,13 @@ async fn remove_listed(
 }
 
 async fn inject(daemon: &SyncDaemon, connections: &[Routed]) -> Result<(), DataPlaneError> {
-    send(daemon, connections)
+    send(daemon, &encode(connections))
         .await
         .map_err(|source| DataPlaneError::Netlink { action: "reach the sync daemon", source })
 }
 
 /// A multicast TTL of 0 keeps the datagrams on this host.
-async fn send(daemon: &SyncDaemon, connections: &[Routed]) -> io::Result<()> {
+pub(super) async fn send(daemon: &SyncDaemon, entries: &[u8]) -> io::Result<()> {
     let socket =
         Socket::new(Domain::for_address(daemon.group), Type::DGRAM.cloexec(), Some(Protocol::UDP))?;
     socket.bind_device(Some(daemon.interface.as_bytes()))?;
@@ -325,7 +335,7 @@ async fn send(daemon: &SyncDaemon, connections: &[Routed]) -> io::Result<()> {
     let group = SockAddr::from(daemon.group);
     // The kernel compares only the low byte of the sync ID.
     let id = daemon.id.to_le_bytes()[0];
-    for chunk in connections.chunks(BURST) {
+    for chunk in SyncEntry::all(entries).collect::<Vec<_>>().chunks(BURST) {
         for message in messages(id, daemon.max_bytes.into(), chunk) {
             socket.send_to(&message, &group)?;
         }

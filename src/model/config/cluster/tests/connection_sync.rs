@@ -2,8 +2,9 @@
 
 use super::{WEB, problems};
 use crate::{
-    ConnectionSync,
+    ConnectionSync, Level, SyncMode, codec,
     config::cluster::{parse, to_toml},
+    state::ClusterState,
 };
 
 fn file(lines: &str) -> String {
@@ -19,11 +20,35 @@ fn read(lines: &str) -> ConnectionSync {
 }
 
 #[test]
-fn empty_table_uses_kernel_defaults() {
-    let defaults = read("");
-    assert_eq!(defaults, ConnectionSync::default());
+fn keys_and_level_select_the_mode() {
+    let mode = |text: &str, level| {
+        let mut state = ClusterState { level: Level(level), ..ClusterState::default() };
+        let rules = parse("f", &format!("{WEB}\n{text}")).unwrap();
+        assert_eq!(parse("f", &to_toml(&rules)).unwrap(), rules);
+        state.rules = state.with_members(rules).into();
+        match state.sync_mode() {
+            _ if codec::encode_at(&state.rules, state.level, 1 << 20).is_err() => "refused",
+            SyncMode::Off => "off",
+            SyncMode::Relay => "relay",
+            SyncMode::Multicast(_) => "multicast",
+        }
+    };
+    for (text, modes) in [
+        ("", ["off", "relay"]),
+        ("[ipvs]\nsync = true", ["off", "relay"]),
+        ("[ipvs]\nsync = false\n[ipvs.sysctl]\nconntrack = 1", ["refused", "off"]),
+        ("[ipvs.sync]", ["multicast", "relay"]),
+        ("[ipvs.sync]\nport = 8848", ["multicast", "multicast"]),
+        ("[ipvs.sync]\nid = 2", ["multicast", "multicast"]),
+    ] {
+        assert_eq!([mode(text, 6), mode(text, 7)], modes, "{text}");
+    }
+}
+
+#[test]
+fn other_keys_have_kernel_defaults() {
     assert_eq!(
-        defaults.to_string(),
+        read("id = 1").to_string(),
         "id 1 on the agent's interface, group 224.0.0.81 port 8848, ttl 1, maxlen 1472"
     );
     assert_eq!(read("group = \"ff02::81\"").max_bytes, 1452, "allows for the longer IPv6 header");

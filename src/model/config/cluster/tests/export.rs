@@ -224,7 +224,8 @@ fn ipvs() -> impl Strategy<Value = IpvsSettings> {
     let node =
         ("[a-z][a-z0-9.]{0,5}", both()).prop_map(|(name, values)| (name.parse().unwrap(), values));
     (both(), collection::vec(node, 0..2), option::of(sync())).prop_map(|(all, nodes, sync)| {
-        IpvsSettings { all, nodes: nodes.into_iter().collect(), sync }
+        let no_sync = sync.is_none() && all.len() % 2 == 1;
+        IpvsSettings { all, nodes: nodes.into_iter().collect(), sync, no_sync }
     })
 }
 
@@ -235,6 +236,7 @@ fn sync() -> impl Strategy<Value = ConnectionSync> {
     (interface, groups, 1_u8..4, 8848_u16..8850, 1_u8..3, select(vec![1024, 1452, 1472, 65487]))
         .prop_map(|(interface, group, id, port, ttl, max_bytes)| ConnectionSync {
             interface,
+            names_defaults: false,
             id,
             group,
             port,

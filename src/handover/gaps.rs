@@ -1,0 +1,119 @@
+//! Remembers the groups of which this director may lack connections, and says when to copy them.
+
+use super::transits::GroupNames;
+use lvs_base::clock::BootInstant;
+use lvs_model::VipName;
+use std::time::Duration;
+
+/// Messages get lost when a director is overloaded, and a copy adds to its load.
+const PAUSE_AFTER_LOSS: Duration = Duration::from_mins(10);
+
+#[derive(Debug, Default)]
+pub struct Gaps {
+    /// Sync has started since their last copy, so any older connection may be missing.
+    started: GroupNames,
+    /// Some of their messages were lost.
+    lost: GroupNames,
+    next_after_loss: BootInstant,
+}
+
+/// A copy that is due.
+#[derive(PartialEq, Eq, Debug)]
+pub struct Resync {
+    pub groups: GroupNames,
+    pub is_after_loss: bool,
+}
+
+impl Gaps {
+    pub fn note_start(&mut self, groups: GroupNames) {
+        self.started.extend(groups);
+    }
+
+    pub fn note_loss(&mut self, groups: GroupNames) {
+        self.lost.extend(groups);
+    }
+
+    pub const fn started(&self) -> &GroupNames {
+        &self.started
+    }
+
+    pub fn has_any(&self, groups: &GroupNames) -> bool {
+        !self.started.is_disjoint(groups) || !self.lost.is_disjoint(groups)
+    }
+
+    /// Forgets the other groups.
+    pub fn retain(&mut self, needs_copy: impl Fn(&VipName) -> bool) {
+        self.started.retain(&needs_copy);
+        self.lost.retain(&needs_copy);
+    }
+
+    /// A group waits until there is a director to copy it from.
+    pub fn take_due(
+        &mut self,
+        has_source: impl Fn(&VipName) -> bool,
+        now: BootInstant,
+    ) -> Option<Resync> {
+        let groups: GroupNames = self.started.extract_if(.., &has_source).collect();
+        if !groups.is_empty() {
+            self.lost.retain(|group| !groups.contains(group));
+            return Some(Resync { groups, is_after_loss: false });
+        }
+        if now < self.next_after_loss || !self.lost.iter().any(&has_source) {
+            return None;
+        }
+        self.next_after_loss = now + PAUSE_AFTER_LOSS;
+        Some(Resync {
+            groups: self.lost.extract_if(.., &has_source).collect(),
+            is_after_loss: true,
+        })
+    }
+
+    /// The copy after a loss found no connections, so it does not count.
+    pub fn end_pause(&mut self) {
+        self.next_after_loss = BootInstant::default();
+    }
+
+    /// The end of the pause, if a copy waits for it.
+    pub fn deadline(&self, now: BootInstant) -> Option<BootInstant> {
+        Some(self.next_after_loss).filter(|at| now < *at && !self.lost.is_empty())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn web() -> GroupNames {
+        ["web".parse().unwrap()].into()
+    }
+
+    fn at(seconds: u64) -> BootInstant {
+        BootInstant::from_boot(Duration::from_secs(seconds))
+    }
+
+    #[test]
+    fn losses_cause_one_copy_in_ten_minutes() {
+        let mut gaps = Gaps::default();
+        let copies: Vec<u64> = (1..1300)
+            .filter(|second| {
+                gaps.note_loss(web());
+                gaps.take_due(|_| true, at(*second)).is_some()
+            })
+            .collect();
+        assert_eq!(copies, [1, 601, 1201]);
+        assert_eq!(gaps.deadline(at(1300)), Some(at(1801)));
+    }
+
+    #[test]
+    fn start_is_copied_at_once_and_covers_a_loss() {
+        let mut gaps = Gaps::default();
+        gaps.note_loss(web());
+        gaps.take_due(|_| true, at(1));
+        gaps.note_loss(web());
+        gaps.note_start(web());
+        assert_eq!(gaps.take_due(|_| false, at(2)), None);
+        let due = gaps.take_due(|_| true, at(3));
+        assert_eq!(due, Some(Resync { groups: web(), is_after_loss: false }));
+        assert_eq!(gaps.take_due(|_| true, at(700)), None);
+    }
+}

@@ -1,0 +1,267 @@
+//! Carries the kernel's sync entries to the other directors, over their authenticated connections.
+//!
+//! ```text
+//! master daemon ─▶ lo ─▶ backlog ─▶ one sender for each director ─▶ TLS ─▶ lo ─▶ backup daemon
+//! ```
+//! A sender repeats a request until it is answered. Entries are lost only when a queue overflows or
+//! the relay starts, and the next request then says so.
+
+use super::{copy_io::Handovers, message::Handover, transits::GroupNames};
+use lvs_base::errors::with_sources;
+use lvs_dataplane::{
+    kernel::{
+        SyncEntry,
+        io::{Ipvs, RelayDaemons, RelayError},
+    },
+    reconcile::RelayPlan,
+};
+use lvs_diagnostics::ConditionBoard;
+use lvs_model::{Code, Fault, NodeName, Subject, VipName, state::ClusterState};
+use std::{sync::Arc, time::Duration};
+use tokio::{
+    sync::broadcast::{self, error::TryRecvError},
+    task::{JoinSet, yield_now},
+    time::sleep,
+};
+use tokio_util::sync::CancellationToken;
+
+/// The pause after a read, in which a busy kernel's messages add up to one request.
+const BATCH_TIME: Duration = Duration::from_millis(50);
+const CHUNK_BYTES: usize = 16 << 10;
+/// The chunks that wait for the slowest director: 8 MB at most, or 25 s of moderate traffic.
+const BACKLOG_CHUNKS: usize = 512;
+const REQUEST_BYTES: usize = 256 << 10;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// Neither a stopped daemon nor a dropped message causes a notification.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Entries of the kernel, or `None` in place of some that were dropped.
+type Chunk = Option<Arc<[u8]>>;
+
+/// Runs until `shutdown`.
+pub async fn run(handovers: Handovers, conditions: ConditionBoard, shutdown: CancellationToken) {
+    // A killed worker leaves its daemons behind.
+    stop_daemons().await;
+    // Cancel-safe: the daemons are stopped below.
+    shutdown.run_until_cancelled(follow_plan(&handovers, &conditions)).await;
+    stop_daemons().await;
+    handovers.relay.reset(None);
+}
+
+async fn follow_plan(handovers: &Handovers, conditions: &ConditionBoard) {
+    let mut report = handovers.report.clone();
+    loop {
+        let plan = report.borrow().relay.clone();
+        // Both arms are cancel-safe.
+        tokio::select! {
+            true = async { report.wait_for(|report| report.relay != plan).await.is_ok() } => {}
+            () = carry_out(&plan, handovers, conditions) => {}
+        }
+        if plan == RelayPlan::Wanted {
+            stop_daemons().await;
+            handovers.relay.reset(None);
+        }
+    }
+}
+
+/// Returns when the relay should be started again.
+async fn carry_out(plan: &RelayPlan, handovers: &Handovers, conditions: &ConditionBoard) {
+    let note = match plan {
+        RelayPlan::Wanted => return relay(handovers, conditions).await,
+        RelayPlan::Unused => None,
+        RelayPlan::ForeignServices => {
+            Some(off("this machine has IPVS services of another program", "remove them"))
+        }
+        RelayPlan::OwnSysctl(name) => {
+            Some(off(&format!("net.ipv4.vs.{name} is set"), "restore the kernel's default"))
+        }
+        RelayPlan::MixedFamilies => Some(off(
+            "a tunnel leads to the other address family",
+            "give each server an address in the family of its VIP",
+        )),
+    };
+    conditions.set("sync", note);
+    std::future::pending::<()>().await;
+}
+
+fn off(cause: &str, remedy: &str) -> Fault {
+    Fault::info(
+        Code::SyncOff,
+        Subject::ThisNode,
+        format!("a director's crash resets open connections: sync is off here, because {cause}"),
+        format!("{remedy}, or accept that with `sync = false` in [ipvs]"),
+    )
+}
+
+async fn relay(handovers: &Handovers, conditions: &ConditionBoard) {
+    let publish = |runs: bool| {
+        handovers
+            .progress
+            .send_if_modified(|progress| progress.is_relaying.replace(runs) != Some(runs))
+    };
+    let daemons = match RelayDaemons::start().await {
+        Ok(daemons) => Arc::new(daemons),
+        Err(error) => {
+            let remedy = match error {
+                RelayError::ForeignDaemon => "stop that daemon, or describe it in [ipvs.sync]",
+                RelayError::Unprotected(_) => "use Linux 5.12 or later with nf_tables",
+                RelayError::ReadOnly => "set the sysctls of connection sync on the host",
+                RelayError::Blocked => "let the firewall accept all traffic on lo",
+                RelayError::Daemon(_) | RelayError::Socket(_) => {
+                    stop_daemons().await;
+                    "look for the cause in the kernel's log"
+                }
+            };
+            conditions.set("sync", Some(off(&with_sources(&error), remedy)));
+            publish(false);
+            return sleep(CHECK_INTERVAL).await;
+        }
+    };
+    conditions.set("sync", None::<Fault>);
+    handovers.relay.reset(Some(daemons.clone()));
+    handovers.note_start(handovers.relay.relayed(&handovers.state()).groups.clone());
+    publish(true);
+    let backlog = broadcast::Sender::new(BACKLOG_CHUNKS);
+    // Whichever ends first takes the others with it.
+    tokio::select! {
+        biased;
+        () = run_senders(handovers, &backlog) => {}
+        () = read(&daemons, &backlog) => sleep(CHECK_INTERVAL).await,
+        () = check(handovers, &daemons, &backlog) => {}
+        () = replace_templates(handovers, &daemons) => {}
+    }
+    tracing::info!("restarting the sync daemons");
+}
+
+async fn read(daemons: &RelayDaemons, backlog: &broadcast::Sender<Chunk>) {
+    while let Ok(entries) = daemons.read(CHUNK_BYTES).await {
+        let has_more = entries.len() >= CHUNK_BYTES;
+        // This fails only without other directors.
+        let _ = backlog.send(Some(entries.into()));
+        if has_more { yield_now().await } else { sleep(BATCH_TIME).await }
+    }
+}
+
+/// Reports dropped messages, until the daemons need a restart.
+async fn check(handovers: &Handovers, daemons: &RelayDaemons, backlog: &broadcast::Sender<Chunk>) {
+    let mut known = [0; 2];
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        let Some([unread, unwritten]) = daemons.dropped().await else { return };
+        let state = handovers.state();
+        if unread != known[0] {
+            let _ = backlog.send(None);
+        }
+        if unwritten != known[1] {
+            handovers.note_loss(&handovers.relay.relayed(&state).groups);
+        }
+        known = [unread, unwritten];
+        handovers.relay.prune(&state);
+    }
+}
+
+async fn replace_templates(handovers: &Handovers, daemons: &RelayDaemons) {
+    while daemons.replace(&handovers.relay.moved_templates().await).await.is_ok() {}
+}
+
+/// Keeps one sender running for each other director.
+async fn run_senders(handovers: &Handovers, backlog: &broadcast::Sender<Chunk>) {
+    let others = |state: &ClusterState| -> Vec<NodeName> {
+        let names = state.directors().map(|node| &node.name);
+        names.filter(|name| **name != handovers.me).cloned().collect()
+    };
+    let mut states = handovers.raft.state();
+    loop {
+        let directors = others(&states.borrow());
+        let mut senders = JoinSet::new();
+        for director in &directors {
+            senders.spawn(send_to(handovers.clone(), director.clone(), backlog.subscribe()));
+        }
+        if states.wait_for(|state| others(state) != directors).await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
+async fn send_to(
+    handovers: Handovers,
+    director: NodeName,
+    mut backlog: broadcast::Receiver<Chunk>,
+) {
+    let mut view = handovers.view.clone();
+    // Nobody has relayed what happened before this start.
+    let mut next = None;
+    loop {
+        let (entries, has_lost) = batch(next, &mut backlog);
+        while let Some(request) = request(&handovers, &entries, has_lost)
+            && handovers.call(&director, &request, REQUEST_TIMEOUT).await.is_err()
+        {
+            sleep(RETRY_DELAY).await;
+            let _ = view.wait_for(|view| view.is_live(&director)).await;
+        }
+        next = match backlog.recv().await {
+            Ok(chunk) => chunk,
+            Err(broadcast::error::RecvError::Lagged(_)) => None,
+            Err(broadcast::error::RecvError::Closed) => return,
+        };
+    }
+}
+
+/// Joins `first` and the chunks that are ready. Also returns whether entries were lost.
+fn batch(first: Chunk, backlog: &mut broadcast::Receiver<Chunk>) -> (Vec<u8>, bool) {
+    let mut has_lost = first.is_none();
+    let mut entries = first.map_or_default(|chunk| chunk.to_vec());
+    while entries.len() < REQUEST_BYTES {
+        match backlog.try_recv() {
+            Ok(Some(chunk)) => entries.extend_from_slice(&chunk),
+            Ok(None) | Err(TryRecvError::Lagged(_)) => has_lost = true,
+            Err(TryRecvError::Empty | TryRecvError::Closed) => break,
+        }
+    }
+    (entries, has_lost)
+}
+
+/// Only the groups that this director forwards now are relayed. Once another has a group, late
+/// entries could replace its newer ones. Returns `None` if that leaves nothing to say.
+fn request(handovers: &Handovers, all: &[u8], has_lost: bool) -> Option<Handover> {
+    let state = handovers.state();
+    let relayed = handovers.relay.relayed(&state);
+    let transits = handovers.transits.borrow();
+    let is_active =
+        |group: &VipName| transits.held().contains(group) || state.rules.mode_of(group).uses_bgp();
+    let mut entries = Vec::with_capacity(all.len());
+    for entry in SyncEntry::all(all) {
+        if relayed.group_of(entry).is_some_and(is_active) {
+            entries.extend_from_slice(entry.bytes());
+        }
+    }
+    let mut lost = GroupNames::new();
+    if has_lost {
+        lost.extend(relayed.groups.iter().filter(|group| is_active(group)).cloned());
+    }
+    (!entries.is_empty() || !lost.is_empty()).then_some(Handover::Relay { entries, lost })
+}
+
+async fn stop_daemons() {
+    if let Err(error) = Ipvs::default().stop_private_daemons().await {
+        tracing::warn!(error = with_sources(&error), "cannot stop the sync daemons on lo");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn overflowing_backlog_is_reported_as_a_loss() {
+        let (sender, mut backlog) = broadcast::channel(2);
+        let chunk = |byte: u8| -> Chunk { Some([byte].into()) };
+        sender.send(chunk(1)).unwrap();
+        assert_eq!(batch(chunk(0), &mut backlog), (vec![0, 1], false));
+        for byte in 3..6 {
+            sender.send(chunk(byte)).unwrap();
+        }
+        assert_eq!(batch(chunk(2), &mut backlog), (vec![2, 4, 5], true));
+    }
+}
