@@ -187,6 +187,7 @@ impl Player {
                     survival::judge(run, &connections)?;
                 }
             }
+            Step::Crash => survival::judge_crash(run)?,
             Step::Judge { dwell } => service::judge(run, dwell)?,
             Step::Heal | Step::Steady => {
                 run.is_planned = false;

@@ -53,7 +53,7 @@ pub fn compare(run: &Run, node: Host, config: &Config, registers: &Values) -> Re
     ];
     // A director that is also a server may have no connections to sync.
     if !(is_director && is_server) {
-        features.push(("sync daemon".into(), config.sync && is_director));
+        features.push(("sync daemon (mcast=eth0".into(), config.sync && is_director));
     }
     if !config.has(Spare::Service) && config.groups().all(|(_, it)| it.forward != Forward::Snat) {
         features.push(("lvs-agent-nat".into(), false));

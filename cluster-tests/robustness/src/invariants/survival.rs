@@ -3,11 +3,13 @@
 use crate::{
     lab::{
         client::{self, REQUEST_TIMEOUT},
-        http, system,
+        http,
+        site::RELEASED_LEVEL,
+        system,
     },
     plan::{
         config::{Forward, Group},
-        step::Invariant,
+        step::{Invariant, Who},
         topology::Host,
     },
     run::{faults, state::Run},
@@ -16,7 +18,7 @@ use anyhow::Result;
 use std::{
     collections::BTreeMap,
     io::{Read, Write},
-    net::TcpStream,
+    net::{SocketAddr, TcpStream},
     time::Duration,
 };
 
@@ -26,6 +28,10 @@ pub const CONNECTIONS: usize = 4;
 const AFTERMATH: Duration = Duration::from_secs(2);
 /// The old director releases the VIP within this time after the new one has taken it.
 const SWITCHOVER: Duration = Duration::from_secs(1);
+/// The kernel holds back its last sync message for this long.
+const SYNC_DELAY: Duration = Duration::from_millis(3200);
+/// The bound of the `service` invariant.
+const FAILOVER: Duration = Duration::from_secs(20);
 
 /// Idle connections to the echo service of each group.
 pub struct Connections(BTreeMap<Group, Vec<TcpStream>>);
@@ -99,4 +105,48 @@ pub fn judge(run: &mut Run, connections: &Connections) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Cuts the holder's power, and requires that the connections through it still work. An unfinished
+/// upgrade has no sync by default.
+pub fn judge_crash(run: &mut Run) -> Result<()> {
+    let holder = run.resolve(Who::Holder);
+    if http::api(holder, "status")["cluster"]["level"] == RELEASED_LEVEL {
+        return Ok(());
+    }
+    let Connections(mut groups) = Connections::open(run)?;
+    groups.retain(|&group, _| {
+        !group.is_floating(run.topology) && !run.ledger.may(group, |it| it.forward == Forward::Snat)
+    });
+    run.sleep(SYNC_DELAY)?;
+    let mut entries = String::new();
+    for director in run.topology.directors() {
+        entries += &system::shell(director, "ipvsadm -Lnc")?;
+    }
+    faults::power_off(run, holder)?;
+    run.sleep(AFTERMATH)?;
+    for (group, mut open) in groups {
+        open.retain(|stream| !ends_on(holder, stream, &entries));
+        // Without a quorum or a server, the group is rightly down.
+        if !run.wait(FAILOVER, client::ROUND, |run| Ok(run.client.seen(group).is_served()))? {
+            continue;
+        }
+        run.report.count("crash");
+        let broken = open.iter().filter(|stream| !echoes(stream)).count();
+        if broken > 0 {
+            let name = group.name();
+            let text = format!("the crash of {holder} broke {broken} connections of {name}");
+            run.report.violation(Invariant::Survival, text);
+        }
+    }
+    Ok(())
+}
+
+/// True if `server` is the real server of this connection in a listing of `ipvsadm -Lnc`.
+fn ends_on(server: Host, stream: &TcpStream, entries: &str) -> bool {
+    let Ok(client) = stream.local_addr() else { return false };
+    entries.lines().any(|line| {
+        let ends: Vec<SocketAddr> = line.split(' ').filter_map(|word| word.parse().ok()).collect();
+        matches!(ends[..], [from, _, to] if from == client && to.ip() == server.address(to.is_ipv6()))
+    })
 }

@@ -203,7 +203,7 @@ fn reach(run: &mut Run, step: &Step) -> Reach {
             | Lifecycle::Withdraw { node },
         ) => Reach::DependentOn(vec![run.resolve(*node)]),
         Step::Lifecycle(Lifecycle::Reload { .. }) => Reach::Nothing,
-        Step::Lifecycle(_) | Step::Disk(_) | Step::Dismantle | Step::Noise { .. } => {
+        Step::Lifecycle(_) | Step::Disk(_) | Step::Dismantle | Step::Crash | Step::Noise { .. } => {
             Reach::Everything
         }
         _ => Reach::Nothing,

@@ -176,6 +176,7 @@ impl Spare {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     groups: [GroupConfig; 2],
+    /// Sync by multicast, in place of the default.
     pub sync: bool,
     spares: [bool; 3],
     /// The weight of a server without clients, which makes a configuration differ from all others.
@@ -293,7 +294,7 @@ impl Config {
 
     pub fn cluster_file(&self, topology: Topology) -> String {
         let mut lines = vec![POOLS.to_owned(), format!("weight = {}", self.mark)];
-        lines.extend(self.sync.then(|| "[ipvs.sync]".into()));
+        lines.extend(self.sync.then(|| "[ipvs.sync]\nid = 7".into()));
         if self.groups().any(|(_, config)| config.persistent && config.extra == Extra::Inhibit) {
             lines.push("[ipvs.sysctl]\nexpire_quiescent_template = 1".into());
         }

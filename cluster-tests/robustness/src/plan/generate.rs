@@ -29,8 +29,8 @@ mod noise;
 pub use noise::generate_noise;
 
 /// Returns the text of a plan. Each round ends with `heal`. Extra rounds have passing faults of
-/// servers, interrupted work, reloads, absent nodes, and starved and wiped directors. A pair from
-/// files begins and ends with work on its files and disks.
+/// servers, interrupted work, reloads, absent nodes, and starved, crashed and wiped directors. A
+/// pair from files begins and ends with work on its files and disks.
 pub fn generate(seed: u64, rounds: usize, is_pair: bool) -> String {
     let mut generator = Generator::new(seed, is_pair);
     let mut lines = vec![format!("# seed {seed}"), generator.setup(seed)];
@@ -56,6 +56,7 @@ pub fn generate(seed: u64, rounds: usize, is_pair: bool) -> String {
     lines.extend(generator.absences());
     lines.push("3 heal".into());
     lines.extend(generator.starvation(seed));
+    lines.extend(["0 apply sync=false", "0 steady", "0 crash", "0 heal"].map(str::to_owned));
     if generator.topology == Topology::Floating {
         lines.extend(TRACK_OUTAGE.map(str::to_owned));
     }

@@ -139,6 +139,8 @@ pub enum Step {
     Connect,
     /// Ends all faults, and judges the connections.
     Reuse,
+    /// Opens connections, cuts the power of the holder of `web`, and judges them.
+    Crash,
     /// Judges service and truth with the faults in place, after at least so many seconds.
     Judge {
         #[arg(value_parser = seconds)]
