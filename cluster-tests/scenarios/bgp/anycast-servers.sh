@@ -43,7 +43,7 @@ expect "all directors add it again" wait_until 10 all sends_to r1
 expect "their tables are the same again" wait_until 1 same_tables
 
 echo "== With connection sync, a drained server's connections survive changes of director"
-apply < <(bgp_group anycast "$VIP" && bgp_service http 'port = 80' && echo '[ipvs.sync]')
+apply < <(bgp_group anycast "$VIP" && bgp_service http 'port = 80')
 on r5 lvs-agent withdraw && stop-agent r5
 load 200
 expect "r3 is drained" show_output on d1 lvs-agent drain r3

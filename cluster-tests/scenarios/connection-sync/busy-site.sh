@@ -25,7 +25,12 @@ is_ready() { grep -qs ready "$SCRATCH/$1"; }
 counted() { on "$1" ipvsadm -Ln -t "$VIP:7" | awk -v column="$2" '$1 == "->" { sum += $column } END { print sum + 0 }'; }
 is_filled() { [ "$(counted "$1" 5)" -ge $((ENTRIES / 2)) ] && [ "$(counted "$1" 6)" -ge $((ENTRIES / 2)) ]; }
 # A daemon that falls behind drops messages, so this may have to be repeated.
-fill_connections() { on c nice -n 19 "${TOOL[@]}" connections "$VIP" 7 $ENTRIES && sleep 1 && both is_filled; }
+fill_connections() { both fill_table && sleep 1 && both is_filled; }
+fill_table() {
+  local daemon && daemon=$(on "$1" ipvsadm -L --daemon | sed -n 's/^backup.*mcast=\([^,]*\),.*group=\([^,]*\), port=\([0-9]*\).*/\1 \2 \3/p')
+  # shellcheck disable=SC2086
+  on "$1" nice -n 19 "${TOOL[@]}" connections "$VIP" 7 $ENTRIES $daemon
+}
 fill_network() {
   local n
   for ((n = 0; n < LINKS; n++)); do
@@ -194,7 +199,6 @@ agent_plays() {
   {
     cat "$LVS_LAB_CLUSTER"
     sed -n '/^\[\[service\]\]/,$p' "$LVS_LAB_CLUSTER" | sed 's/^name = "http"/name = "bulk"/; s/^port = 80/port = 7/'
-    echo '[ipvs.sync]'
   } >"$SCRATCH/cluster.toml"
   if ((SLOW_GUEST)); then
     members=d1,d2,r1

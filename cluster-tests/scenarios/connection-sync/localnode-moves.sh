@@ -32,7 +32,7 @@ file | show_output on d1 lvs-agent apply --prune -
 moved switchover 'show_output on d1 lvs-agent switchover web'
 moved stop 'stop-agent $from'
 start-agent "$from"
-{ file && echo '[ipvs.sync]'; } | show_output on d1 lvs-agent apply --prune -
+{ file && printf '[ipvs.sync]\nid = 1\n'; } | show_output on d1 lvs-agent apply --prune -
 moved sync 'show_output on d1 lvs-agent switchover web --wait'
 sleep 6
 expect "the VIP stays" holds "$to"
@@ -40,7 +40,7 @@ expect "the VIP stays" holds "$to"
 # Another service has the standby run sync daemons. Eleven client ports are used twice, so that the
 # holder's new choice of server contradicts the standby's entry. They are below the ephemeral range,
 # where earlier connections are still in TIME_WAIT.
-{ file && service echo "$VIP" 'port = 7\nserver = [{ name = "r1", address = "10.0.0.21" }]' && echo '[ipvs.sync]'; } | show_output on d1 lvs-agent apply --prune -
+{ file && service echo "$VIP" 'port = 7\nserver = [{ name = "r1", address = "10.0.0.21" }]' && printf '[ipvs.sync]\nid = 1\n'; } | show_output on d1 lvs-agent apply --prune -
 wait_until 30 all_in && sleep 7
 on c sysctl -qw net.ipv4.tcp_max_tw_buckets=0
 reused() { # NAME FIRST_PORT

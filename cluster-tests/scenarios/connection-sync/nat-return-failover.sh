@@ -13,7 +13,7 @@ for host in r1 r2 r3; do for port in 8001 8002; do
 done; done
 # file [LINE…]: more keys of the group web.
 file() {
-  printf '[ipvs.sync]\n' && nat_group web 100 "$@" && nat_group www 101
+  nat_group web 100 "$@" && nat_group www 101
   INTERVAL=500ms nat_service a web 'port = [80, 8001, 8002]' && nat_service b www 'port = [80, 8001]'
 }
 place() { [ "$(holder "10.0.0.$2")" = "$3" ] || show_output on "$3" lvs-agent switchover "$1" --to "$3" --wait; }

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Without [ipvs.sync], open connections and persistence survive every planned move: by DR, NAT,
+# With `sync = false`, open connections and persistence survive every planned move: by DR, NAT,
 # tunnel and mark, for IPv4 and IPv6, with leases and VRRP.
 # lab: --both-kernels --packages nft:nftables -- nine moves with up to eight services
 . "$(dirname "$0")/../lib.sh"
@@ -15,7 +15,7 @@ service() { # NAME ADDRESS KEYS
   for n in 1 2 3; do printf '[[service.server]]\nname = "r%d"\nnode = "r%d"\naddress = "%s2%d"\n' $n $n $network $n; done
 }
 file() { # KEYS OF THE GROUP
-  printf '[[vip]]\nname = "web"\ninterface = "eth0"\naddresses = [%s]\n%b\n' "$(printf '"%s", ' "${@:2}")" "$1"
+  printf '[ipvs]\nsync = false\n[[vip]]\nname = "web"\ninterface = "eth0"\naddresses = [%s]\n%b\n' "$(printf '"%s", ' "${@:2}")" "$1"
   service dr "$VIP" 'port = 80'
   service nat 10.0.0.101 'port = 7\nforward = "nat"'
   service gre 10.0.0.102 'port = 80\nforward = "tun"\ntunnel = "gre"'

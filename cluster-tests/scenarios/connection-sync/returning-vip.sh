@@ -10,7 +10,7 @@ on c sysctl -qw net.ipv4.tcp_max_tw_buckets=0
 move() { on d1 lvs-agent switchover web --to "$1" --wait >/dev/null || give_up "the VIP does not move to $1"; }
 
 port=20000
-for sync in '' '[ipvs.sync]'; do
+for sync in '' 'ipvs.sync.id = 1'; do
   applied "source NAT" < <(echo "$sync" && group "$VIP" $V6 && service web 'port = 80' 'forward = "nat"' 'source_nat = true' && server r1 && server6 r1)
   first=$(holder)
   for vip in "$VIP" "[$V6]"; do

@@ -1,5 +1,5 @@
 #!/bin/bash
-# With [ipvs.sync], thousands of connections survive repeated rounds of power loss, preemption and
+# With default sync, thousands of connections survive repeated rounds of power loss, preemption and
 # switchover. None is reset, the returning director has all of them before it takes the VIP, and a
 # busy connection stalls no longer than it would alone.
 # lab: --rarely --figures --cluster none --memory 6144 --timeout 3600 -- thousands of connections stay open for a minute; the long form has 10,000 for twenty rounds (TIMES=100 for more) and 100,000 for one
@@ -96,7 +96,7 @@ crowd() {
 {
   printf '%s\n' '[[vip]]' 'name = "web"' "addresses = [\"$VIP\"]" 'interface = "eth0"' 'prefer = ["d1"]' 'preempt = true' 'preempt_delay = "5s"'
   printf '%s\n' '[[service]]' 'name = "http"' 'vip = "web"' 'port = 80' 'forward = "dr"' '[service.check]' 'type = "http"'
-  printf '%s\n' '[[service.server]]' 'name = "r3"' "address = \"$(address r3)\"" '[ipvs.sync]'
+  printf '%s\n' '[[service.server]]' 'name = "r3"' "address = \"$(address r3)\""
 } >"$SCRATCH/cluster.toml"
 setting d1 'timing = "fast"'
 form-cluster --hosts d1,d2,r3 "$SCRATCH/cluster.toml" || give_up "no cluster"

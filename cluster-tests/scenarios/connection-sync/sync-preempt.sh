@@ -1,5 +1,5 @@
 #!/bin/bash
-# With [ipvs.sync], a returning director preempts a VRRP VIP and a leased VIP only after it has
+# With multicast sync, a returning director preempts a VRRP VIP and a leased VIP only after it has
 # resynced their connections, so idle connections survive.
 # lab: -- a connection to each VIP is idle for 30 s while the director returns
 . "$(dirname "$0")/../lib.sh"
@@ -9,7 +9,7 @@ BEST=10.0.0.101
 {
   printf '%s\n' '[vip.vrrp]' 'vrid = 51' 'priorities = { d1 = 200, d2 = 100 }' >"$SCRATCH/vrrp"
   sed "/^interface = /r $SCRATCH/vrrp" "$LVS_LAB_CLUSTER"
-  printf '%s\n' '' '[ipvs.sync]' '' '[[vip]]' 'name = "best"' "addresses = [\"$BEST\"]" 'interface = "eth0"' 'prefer = ["d1", "d2"]' 'preempt = true' 'preempt_delay = "5s"'
+  printf '%s\n' '' '[ipvs.sync]' 'id = 1' '' '[[vip]]' 'name = "best"' "addresses = [\"$BEST\"]" 'interface = "eth0"' 'prefer = ["d1", "d2"]' 'preempt = true' 'preempt_delay = "5s"'
   printf '%s\n' '' '[[service]]' 'name = "more"' 'vip = "best"' 'port = 80' 'forward = "dr"' '[service.check]' 'type = "http"' 'path = "/"'
   for n in 1 2 3; do printf '[[service.server]]\nname = "r%d"\naddress = "10.0.0.2%d"\n' $n $n; done
 } >"$SCRATCH/cluster.toml"

@@ -1,6 +1,6 @@
 #!/bin/bash
 # Stall of a busy connection when the holder loses power, when it returns, and at a switchover, with
-# [ipvs.sync] and the fast profile. The long form also measures keepalived, with and without
+# default sync and the fast profile. The long form also measures keepalived, with and without
 # lvs_sync_daemon.
 # lab: --rarely --figures --cluster none --timeout 1800 -- the holder loses power and returns three times, or twenty in the long form
 . "$(dirname "$0")/../lib.sh"
@@ -47,9 +47,8 @@ if [ -n "${LVS_LONG:-}" ]; then
   keepalived_teardown
 fi
 
-{ cat "$LVS_LAB_CLUSTER" && printf '\n[ipvs.sync]\n'; } >"$SCRATCH/synced.toml"
 setting d1 'timing = "fast"'
-form-cluster "$SCRATCH/synced.toml" || give_up "no cluster"
+form-cluster || give_up "no cluster"
 expect "both directors run the backup sync daemon" wait_until 5 both runs_backup_daemon
 expect "both are fit" wait_until 30 all_fit
 

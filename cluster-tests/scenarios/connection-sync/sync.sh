@@ -1,14 +1,13 @@
 #!/bin/bash
-# With [ipvs.sync], connections survive VIP moves. The holder loses power, returns, resyncs all
+# With multicast sync, connections survive VIP moves. The holder loses power, returns, resyncs all
 # connections including idle ones, and takes the VIP again. A partitioned director resyncs too.
 # lab: --both-kernels -- one connection is idle for 50 s while the VIP moves twice, and another for 25 s
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/sync.sh"
 
 has_daemons() { [ "$(on "$1" ipvsadm -L --daemon | cut -d, -f1-2 | sort | tr '\n' ' ')" = "backup sync daemon (mcast=eth0, syncid=1 master sync daemon (mcast=eth0, syncid=1 " ]; }
-no_daemons() { [ -z "$(on "$1" ipvsadm -L --daemon)" ]; }
 
-{ cat "$LVS_LAB_CLUSTER" && printf '\n[ipvs.sync]\n'; } >"$SCRATCH/synced.toml"
+{ cat "$LVS_LAB_CLUSTER" && printf '\n[ipvs.sync]\nid = 1\n'; } >"$SCRATCH/synced.toml"
 expect "plan succeeds" show_output on d1 lvs-agent plan "$SCRATCH/synced.toml"
 expect "it names the group" grep -q '+ ipvs sync: id 1 .*224.0.0.81 port 8848' "$SCRATCH/last-output"
 on d1 lvs-agent apply "$SCRATCH/synced.toml" >/dev/null || give_up "the configuration is not applied"

@@ -9,7 +9,7 @@
 for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 rules() {
   group "$VIP" $V6
-  printf '%s\n' '[[vip]]' 'name = "routers"' 'interface = "eth0"' 'addresses = ["10.0.0.101"]' '[vip.vrrp]' 'vrid = 5' '[ipvs.sync]'
+  printf '%s\n' '[[vip]]' 'name = "routers"' 'interface = "eth0"' 'addresses = ["10.0.0.101"]' '[vip.vrrp]' 'vrid = 5' '[ipvs.sync]' 'id = 1'
   service direct 'port = 80' 'check = { type = "tcp" }' && server r1 && server r2 && server6 r1 && server6 r2
   service tunnel 'port = 7' 'forward = "tun"' "addresses = [\"$VIP\"]" && server r1 && server r2
   service tunnel6 'port = 7' 'forward = "tun"' "addresses = [\"$V6\"]" && server6 r1 && server6 r2

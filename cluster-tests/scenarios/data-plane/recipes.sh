@@ -67,7 +67,7 @@ end https-r1 https-r2
 for host in d1 d2; do on $host nft delete table inet web-mark; done
 
 echo "== Sticky sessions"
-apply_services < <(example services Sticky toml && echo '[ipvs.sync]')
+apply_services < <(example services Sticky toml)
 wait_until 40 both sends_to r1 && wait_until 40 both sends_to r2 || give_up "the servers do not return"
 expect "each client has one server" clients_stick
 before=$(servers_by_client)

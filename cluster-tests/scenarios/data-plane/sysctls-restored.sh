@@ -62,7 +62,7 @@ WITH_IPV6=yes
 method gue 'forward = "tun"' 'tunnel = "gue"' 'tunnel_port = 6081'
 
 everything() {
-  vips && printf '[ipvs.sync]\n'
+  vips && printf '[ipvs.sync]\nid = 1\n'
   service tunnel 'port = 80' 'forward = "tun"' "addresses = [\"$VIP\"]" && server r1 && server r2
   service direct 'port = 7' && server r1 && server r2 && server6 r1 && server6 r2
   service masqueraded 'port = 81' 'forward = "nat"' 'source_nat = true' && server r3 'port = 80' && server6 r3 'port = 80'

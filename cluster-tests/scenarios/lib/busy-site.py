@@ -14,8 +14,8 @@ FIRST_CLIENT = 0xC6120001
 PORTS_PER_ADDRESS = 20000
 
 
-def connections(vip, port, count):
-    """Announces connections to both directors' sync daemons: half open and half closed.
+def connections(vip, port, count, interface, group, daemon_port):
+    """Announces connections to this director's backup daemon: half open and half closed.
 
     Another tenth expires over five minutes, so that the table changes while it is listed.
     """
@@ -30,11 +30,12 @@ def connections(vip, port, count):
                            port, port, 0, timeout, FIRST_CLIENT + host, vip, SERVERS[number % 3])
 
     sender = socket.socket(type=socket.SOCK_DGRAM)
-    sender.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, b"eth0")
+    sender.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, interface.encode())
+    sender.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_TTL, 0)
     for first in range(0, count + count // 10, 40):
         body = b"".join(map(entry, range(first, first + 40)))
         header = struct.pack("!BBHBBH", 0, 1, 8 + len(body), 40, 1, 0)
-        sender.sendto(header + body, ("224.0.0.81", 8848))
+        sender.sendto(header + body, (group, int(daemon_port)))
         if first % 1000 == 0:
             time.sleep(0.001)
 

@@ -17,6 +17,8 @@ measured() { # NAME: outage_of has already recorded the outage
 wait_healthy
 # The output reports how many open connections are carried over.
 carries() { [ "$(moves '.connections | "\(.known) of \(.open)"')" = "$1" ]; }
+{ cat "$LVS_LAB_CLUSTER" && printf '\n[ipvs]\nsync = false\n'; } >"$SCRATCH/unsynced.toml"
+expect "connection sync is turned off" show_output on d1 lvs-agent apply "$SCRATCH/unsynced.toml"
 director=$(holder)
 successor=$(other "$director")
 start lost on c probe tcp "$VIP:80" --every 500 --for 3
@@ -24,8 +26,7 @@ sleep 1
 show_output on d1 lvs-agent switchover web --to "$successor" --json
 expect "without sync a connection is carried over too" carries "1 of 1"
 collect lost
-{ cat "$LVS_LAB_CLUSTER" && printf '\n[ipvs.sync]\n'; } >"$SCRATCH/synced.toml"
-expect "connection sync is turned on" show_output on d1 lvs-agent apply "$SCRATCH/synced.toml"
+expect "connection sync is turned on" show_output on d1 lvs-agent apply "$LVS_LAB_CLUSTER"
 start kept on c probe tcp "$VIP:80" --every 500 --for 20
 sleep 9
 expect_eq "synced connections according to explain" "$(on r1 lvs-agent explain web --json | jq -r '.[0].next_holder | "\(.known) of \(.open) known to \(.node)"')" "1 of 1 known to $director"
@@ -33,7 +34,6 @@ show_output on d1 lvs-agent switchover web --to "$director" --wait --json
 expect "with sync a connection is carried over" carries "1 of 1"
 collect kept
 expect_eq "that connection" "$(value end "$LINE")" alive
-expect "they do not any longer" show_output on d1 lvs-agent apply "$LVS_LAB_CLUSTER"
 
 for ((n = 1; n <= TIMES; n++)); do
   director=$(holder)
