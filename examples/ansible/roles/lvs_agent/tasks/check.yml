@@ -1,0 +1,28 @@
+- name: Check the play
+  ansible.builtin.assert:
+    that:
+      - lvs_agent_directors | length > 0
+      - ansible_play_hosts_all is subset(__lvs_agent_hosts)
+      - ansible_play_batch | length == ansible_play_hosts | length
+    fail_msg: >-
+      The play needs a group `directors`, only hosts of one cluster, and no `serial`. The role itself
+      restarts one agent at a time. To try a setting on one node first, use --limit.
+    quiet: true
+  run_once: true
+
+# The next task hides its errors, so this one reports a missing file or a faulty template.
+- name: Check the cluster file and the names of the secrets
+  ansible.builtin.assert:
+    that:
+      - __lvs_agent_cluster_source | trim | length > 0
+      - __lvs_agent_secret_files | reject('match', '(check-secrets/)?[A-Za-z0-9][A-Za-z0-9_.-]*$') | list | length == 0
+      - __lvs_agent_secret_files | select('in', ['agent.toml', 'cluster.toml']) | list | length == 0
+      - not __lvs_agent_enrols or lvs_agent_enrol_secret | trim | length >= 32
+    quiet: true
+
+# Read once, so that every director stores the text that was verified.
+- name: Read the cluster file
+  ansible.builtin.set_fact:
+    __lvs_agent_cluster_text: "{{ __lvs_agent_cluster_source | string }}"
+  run_once: true
+  no_log: true
