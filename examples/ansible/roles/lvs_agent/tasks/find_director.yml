@@ -6,6 +6,8 @@
   register: __lvs_agent_asked
   run_once: true
   ignore_unreachable: true
+  # Without this, run_once ends the play at an unreachable host.
+  ignore_errors: true
   check_mode: false
   changed_when: false
   failed_when: false
