@@ -10,10 +10,10 @@ use serde_json::Value;
 use std::time::{Duration, UNIX_EPOCH};
 use url::Url;
 
-/// The rate limit codes of DingTalk (two), WeCom (two) and Feishu.
-const RATE_LIMITED: [i64; 5] = [130_101, 410_100, 45_009, 45_033, 11_232];
-/// Feishu also uses this code for one of its rate limits.
-const FEISHU_BAD_REQUEST: i64 = 9499;
+/// The rate limit codes of DingTalk (three), WeCom (two) and Feishu.
+const RATE_LIMITED: [i64; 6] = [130_101, 410_100, 660_026, 45_009, 45_033, 11_232];
+/// The bots' manuals lack some codes, and Feishu also reports a limit as a bad request.
+const RATE_LIMIT_PHRASES: [&str; 3] = ["too many request", "too many messages", "too fast"];
 /// The chat bots count messages per minute.
 const RATE_LIMIT_WINDOW: Duration = Duration::from_secs(60);
 /// "System busy" at DingTalk and WeCom.
@@ -69,10 +69,7 @@ pub(super) fn classify(
     let wait = retry_after(response, now);
     let is_temporary = status.is_server_error() || NOT_ABOUT_THE_EVENT.contains(&status);
     Err(match code {
-        Some((_, code))
-            if RATE_LIMITED.contains(&code)
-                || (code == FEISHU_BAD_REQUEST && text.contains("too many request")) =>
-        {
+        Some((_, code)) if is_rate_limit(code, text) => {
             SendError::Temporary(reason, wait.unwrap_or(RATE_LIMIT_WINDOW))
         }
         _ if is_temporary || matches!(code, Some((_, BUSY))) => {
@@ -80,6 +77,10 @@ pub(super) fn classify(
         }
         _ => SendError::Refused(reason),
     })
+}
+
+fn is_rate_limit(code: i64, body: &str) -> bool {
+    RATE_LIMITED.contains(&code) || RATE_LIMIT_PHRASES.iter().any(|phrase| body.contains(phrase))
 }
 
 /// Returns a chat bot's result code, with the name of its field.
@@ -249,6 +250,13 @@ mod tests {
                 r#"{"errcode":410100,"errmsg":"too fast"}"#,
                 "retry in 60: status 200 OK: errcode 410100",
             ),
+            (
+                "dingtalk",
+                200,
+                r#"{"errcode":660026}"#,
+                "retry in 60: status 200 OK: errcode 660026",
+            ),
+            ("dingtalk", 200, r#"{"errcode":7,"errmsg":"too many messages"}"#, "retry in 60"),
             ("dingtalk", 200, "<html>", "refused: status 200 OK: unexpected response"),
             ("wecom", 200, r#"{"errcode":-1}"#, "retry in 0: status 200 OK: errcode -1"),
             ("wecom", 200, r#"{"errcode":93000}"#, "refused: status 200 OK: errcode 93000"),
