@@ -51,11 +51,11 @@ crash-web r2
 expect "status shows Slack's rate limit" wait_until 10 problem d1 'cannot notify slack .*status 429'
 expect "status shows a refusal inside a 200" wait_until 5 problem d1 'cannot notify .*status 200 OK: errcode 93000.*number 7'
 crash-web r3
-expect "Slack gets the next event meanwhile" wait_until 5 has_accepted slack 'server-down: http/r3'
-expect "the first one still waits" not has_accepted slack http/r2
+expect "Slack gets no other event meanwhile" not wait_until 5 has_accepted slack 'server-down: http/r[23]'
 for service in slack dingtalk wecom feishu guarded; do
   expect "$service gets a message that names the server" wait_until 20 has_accepted $service 'http/r2:\? is down'
 done
+expect "Slack gets the later event too" has_accepted slack 'server-down: http/r3'
 expect_ge retry_after_s "$(awk '$2 == "slack" && /server-down: http\/r2/ { waited = $1 - first; first = $1 } END { print waited }' $BOARD/requests)" 15
 expect "Slack's problem is over" wait_until 5 not problem r1 'cannot notify slack'
 expect_eq "open incidents" "$(incidents)" "server_down http/r2,server_down http/r3"

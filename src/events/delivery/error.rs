@@ -9,7 +9,7 @@ pub enum SendError {
     /// Nothing was sent, and no other message would get through either.
     #[error("{0}")]
     Unreachable(String),
-    /// This message may be accepted later, but not before the given time has passed.
+    /// This message may be accepted later. The receiver wants no request for the given time.
     #[error("{0}")]
     Temporary(String, Duration),
     /// The receiver does not accept this message.

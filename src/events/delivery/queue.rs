@@ -216,21 +216,25 @@ mod tests {
     }
 
     #[test]
-    fn retry_after_delays_only_the_same_subject() {
+    fn failure_delays_only_the_same_subject() {
         let attempts = drain(queue(0, &["a", "b", "a", "c"]), |n, now| {
-            if (n, now) == (1, 0) { retry_after(30) } else { Ok(()) }
+            if (n, now) == (1, 0) { retry_after(0) } else { Ok(()) }
         });
-        assert_eq!(attempts, [(1, 0), (2, 0), (4, 0), (1, 30), (3, 30)]);
+        assert_eq!(attempts, [(1, 0), (2, 0), (4, 0), (1, 1), (3, 1)]);
+    }
+
+    #[test]
+    fn retry_after_pauses_the_receiver() {
+        let limited = |_, now| if now < 30 { retry_after(30) } else { Ok(()) };
+        let attempts = drain(queue(0, &["a", "b", "a", "c"]), limited);
+        assert_eq!(attempts, [(1, 0), (2, 30), (4, 30), (1, 30), (3, 30)]);
     }
 
     #[test]
     fn several_failing_events_slow_the_receiver_down() {
-        let attempts =
-            drain(
-                queue(0, &["a", "b", "c", "d"]),
-                |_, now| if now < 60 { retry_after(60) } else { Ok(()) },
-            );
-        assert_eq!(attempts, [(1, 0), (2, 0), (3, 1), (4, 3), (1, 60), (2, 60), (3, 61), (4, 63)]);
+        let failing = |_, now| if now < 3 { retry_after(0) } else { Ok(()) };
+        let attempts = drain(queue(0, &["a", "b", "c", "d"]), failing);
+        assert_eq!(attempts, [(1, 0), (2, 0), (3, 1), (4, 3), (1, 3), (2, 3), (3, 3)]);
     }
 
     #[test]

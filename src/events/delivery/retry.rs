@@ -70,28 +70,26 @@ impl Pacer {
 
     /// Returns the new schedule of the message.
     ///
-    /// One failing message delays only itself. Once a second one fails, the cause is probably the
+    /// A wait that the receiver asks for applies to all messages, as its rate limit does. Otherwise
+    /// one failing message delays only itself. Once a second one fails, the cause is probably the
     /// receiver, and all messages back off.
     pub(super) fn failed(&mut self, retry: Retry, error: &SendError, now: Duration) -> Retry {
-        let postponed = |at_least: Duration| {
-            let failures = retry.failures.saturating_add(1);
-            Retry {
-                due: now + BACKOFF.after(failures).max(at_least.min(MAX_RETRY_AFTER)),
-                failures,
-            }
-        };
+        let failures = retry.failures.saturating_add(1);
+        let postponed = Retry { due: now + BACKOFF.after(failures), failures };
         self.is_unreachable = matches!(error, SendError::Unreachable(_));
         let (pause, retry) = match error {
             SendError::Unreachable(_) => {
                 self.outages = self.outages.saturating_add(1);
                 (BACKOFF.after(self.outages), retry)
             }
-            SendError::Temporary(_, wait) if !retry.has_failed() => {
-                self.failed_messages = self.failed_messages.saturating_add(1);
-                (BACKOFF.after(self.failed_messages - 1), postponed(*wait))
+            SendError::Temporary(_, wait) if !wait.is_zero() => {
+                (MAX_RETRY_AFTER.min(*wait), postponed)
             }
-            SendError::Temporary(_, wait) => (Duration::ZERO, postponed(*wait)),
-            SendError::Refused(_) => (Duration::ZERO, postponed(Duration::ZERO)),
+            SendError::Temporary(..) if !retry.has_failed() => {
+                self.failed_messages = self.failed_messages.saturating_add(1);
+                (BACKOFF.after(self.failed_messages - 1), postponed)
+            }
+            SendError::Temporary(..) | SendError::Refused(_) => (Duration::ZERO, postponed),
         };
         self.not_before = now + pause.max(self.gap);
         retry
