@@ -110,7 +110,10 @@ pub fn evaluate(
     answer: &[u8],
     check: &DnsCheck,
 ) -> Option<Result<String, String>> {
-    let answer = Message::from_octets(answer).ok().filter(|answer| answer.is_answer(query))?;
+    let answer = Message::from_octets(answer).ok()?;
+    if !answer.is_answer(query) && !is_bare_error(&answer, query) {
+        return None;
+    }
     let code = answer.header().rcode();
     if code != Rcode::NOERROR {
         return Some(Err(format!("response code {code}")));
@@ -129,6 +132,15 @@ pub fn evaluate(
             records.iter().take(4).map(|record| normalize(record)).collect::<Vec<_>>().join(", ")
         )),
     })
+}
+
+/// A server that rejects a query unread, as Unbound's access control does, repeats no question.
+fn is_bare_error(answer: &Message<&[u8]>, query: &Message<Vec<u8>>) -> bool {
+    let header = answer.header();
+    header.qr()
+        && header.id() == query.header().id()
+        && header.rcode() != Rcode::NOERROR
+        && answer.first_question().is_none()
 }
 
 /// The records of the queried type in zone-file syntax, sorted so that the reason text is stable.

@@ -16,9 +16,12 @@ use tokio::{
 };
 
 /// Builds the response (RFC 1035 §4.1): `example.org` has two addresses, `none.example.org` has
-/// none, and no other name exists.
+/// none, `refused` gets a bare header, and no other name exists.
 fn answer(question: &[u8]) -> Vec<u8> {
     let begins = |name: &[u8]| question[12..].starts_with(name);
+    if begins(b"\x07refused\0") {
+        return [&question[..2], &[0x81, 5], &[0; 8]].concat();
+    }
     let (code, addresses): (u8, &[u8]) = if begins(b"\x07example\x03org\0") {
         (0, &[2, 1])
     } else if begins(b"\x04none\x07example\x03org\0") {
@@ -98,6 +101,7 @@ async fn responses_are_evaluated_over_udp_and_tcp() {
             ("none.example.org", None, (Passed, "responded")),
             ("none.example.org", Some("10.0.0.1"), (Failed, "response has no A record")),
             ("example.com", None, (Failed, "response code NXDOMAIN")),
+            ("refused", None, (Failed, "response code REFUSED")),
         ] {
             assert_eq!(
                 result(address, transport, name, wanted).await,
@@ -125,4 +129,16 @@ async fn truncated_response_is_retried_over_tcp() {
 async fn incomplete_response_fails() {
     let (outcome, reason) = result(serve_tcp(1).await, Transport::Tcp, "example.org", None).await;
     assert_eq!((outcome, &*reason), (Failed, "connection closed before the end of the response"));
+}
+
+#[test]
+fn bare_header_counts_only_as_an_error_with_the_right_id() {
+    let name = "example.org".to_owned();
+    let check = DnsCheck { transport: Transport::Udp, name, record: "A".to_owned(), answer: None };
+    let query = super::query(&check, 7).unwrap();
+    let counts = |[id, flags, code]: [u8; 3]| {
+        super::evaluate(&query, &[0, id, flags, code, 0, 0, 0, 0, 0, 0, 0, 0], &check).is_some()
+    };
+    let headers = [[7, 0x81, 1], [8, 0x81, 5], [7, 0x81, 0], [7, 0x01, 5]];
+    assert_eq!(headers.map(counts), [true, false, false, false]);
 }
