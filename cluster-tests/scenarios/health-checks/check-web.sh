@@ -113,5 +113,5 @@ check "CA only, another CA" 4001 '^failed: .*UnknownIssuer' "${HTTPS[@]}" "ca = 
 check "issued by no CA" 4005 '^failed: .*UnknownIssuer' "${TRUST[@]}" 'verify_name = false'
 check "outside its CA's names" 4006 '^failed: TLS' "${TRUST[@]}" 'server_name = "outside.test"'
 check "a client's certificate" 4007 '^failed: .*InvalidPurpose' "${TRUST[@]}" 'server_name = "client.test"'
-check "CBC only" 4008 '^failed: TLS: no shared cipher suite: enable .* or use a script' "${HTTPS[@]}"
+check "CBC only" 4008 '^failed: TLS: no shared cipher suite, group or key type: enable .* or use a script' "${HTTPS[@]}"
 kill "$(cat nginx.pid)"

@@ -43,8 +43,9 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 use verify::{CheckTrust, CheckVerifier};
 use zeroize::Zeroizing;
 
-const NO_SHARED_SUITE: &str = "no shared cipher suite: enable ECDHE with AES-GCM on the server, or use a script check; \
-                               CBC, DHE and RSA key exchange are not supported";
+/// A server sends the same alert for each of these. `status` shows 120 characters of a reason.
+const NO_SHARED_SUITE: &str = "no shared cipher suite, group or key type: enable AES-GCM, ECDHE \
+    on P-256, and RSA or ECDSA, or use a script";
 const NO_SHARED_VERSION: &str =
     "no shared version: enable TLS 1.2 or 1.3 on the server, or use a script check";
 const CLIENT_REFUSED: &str =
