@@ -19,7 +19,12 @@ pub enum Cause {
     /// A database has no connection left for the check.
     Full,
     /// An HTTP response had another status than the check requires.
-    Status { status: u16, expected: String },
+    Status {
+        status: u16,
+        expected: String,
+        /// The server's own checks that its response names as failed.
+        failed: Vec<String>,
+    },
     /// The check timed out.
     Timeout {
         after_ms: u128,
@@ -281,7 +286,12 @@ impl fmt::Display for Reason {
             | Cause::Text(text)
             | Cause::Gossiped(text, _) => f.write_str(text),
             Cause::Timeout { after_ms, detail } => write!(f, "timeout after {after_ms} ms{detail}"),
-            Cause::Status { status, expected } => write!(f, "status {status}, expected {expected}"),
+            Cause::Status { status, expected, failed } if failed.is_empty() => {
+                write!(f, "status {status}, expected {expected}")
+            }
+            Cause::Status { status, failed, .. } => {
+                write!(f, "status {status}: {} failed", failed.join(" failed, "))
+            }
             Cause::NotConnected(_, inner) | Cause::Classified(_, inner) | Cause::Busy(inner) => {
                 inner.fmt(f)
             }

@@ -289,7 +289,8 @@ mod tests {
     #[test]
     fn status_503_is_a_limit_only_until_a_rest_has_not_helped() {
         let turns_away = |(status, age_s)| {
-            let reason = Cause::Status { status, expected: "200".to_owned() }.into();
+            let reason =
+                Cause::Status { status, expected: "200".to_owned(), failed: Vec::new() }.into();
             matches!(symptom(&reason, Duration::from_secs(age_s)), Symptom::TurnedAway(_))
         };
         let responses = [(429, 99), (403, 99), (503, 0), (503, 30), (500, 0)];

@@ -67,7 +67,7 @@ fn unconnected(cause: Cause) -> Cause {
 }
 
 fn status(status: u16) -> Cause {
-    Cause::Status { status, expected: "200".to_owned() }
+    Cause::Status { status, expected: "200".to_owned(), failed: Vec::new() }
 }
 
 fn passed() -> Cause {
@@ -165,7 +165,7 @@ fn slow_standby_is_never_taken_for_the_primary() {
 
 #[test]
 fn error_of_a_role_check_makes_no_standby() {
-    let status = |status| Cause::Status { status, expected: "200".to_owned() };
+    let status = |status| Cause::Status { status, expected: "200".to_owned(), failed: Vec::new() };
     for (cause, expected) in [
         (Cause::Rejected("too many clients".to_owned()), Stopped),
         (status(500), Stopped),

@@ -7,6 +7,7 @@ pub mod head;
 mod hop;
 mod http1;
 mod patroni;
+mod readyz;
 
 use super::{context::ProbeContext, deadline::ProbeError, tls};
 use body::BodyCheck;
@@ -27,6 +28,7 @@ use lvs_model::{
     },
     verdict::{Cause, Reason},
 };
+use readyz::CheckList;
 use rustls::pki_types::{DnsName, ServerName};
 use std::sync::LazyLock;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
@@ -141,7 +143,7 @@ async fn send_request<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
 ) -> Result<HttpOutcome, ProbeError> {
     if version == HttpVersion::V2 {
         return send_http2(context, stream, http2_request(hop)?, |response| {
-            evaluate_http2(response, &hop.request)
+            evaluate_http2(context, response, hop)
         })
         .await;
     }
@@ -166,22 +168,19 @@ fn headers(request: &HttpRequest) -> impl Iterator<Item = (&str, String)> {
         .chain(length)
 }
 
-/// Evaluates the status and `Location` of a response.
-fn outcome(
-    status: u16,
-    location: Option<&[u8]>,
-    wanted: &HttpRequest,
-) -> Result<HttpOutcome, ProbeError> {
+/// Evaluates the status and `Location` of a response. Returns `None` if the check fails by them.
+fn outcome(status: u16, location: Option<&[u8]>, wanted: &HttpRequest) -> Option<HttpOutcome> {
     if wanted.status.iter().any(|range| range.contains(status)) {
-        return Ok(HttpOutcome::Accepted(status));
+        return Some(HttpOutcome::Accepted(status));
     }
-    if let Some(location) =
-        location.filter(|_| wanted.follow_redirects && (300..400).contains(&status))
-    {
-        return Ok(HttpOutcome::Redirect(status, location.to_vec()));
-    }
-    let wanted: Vec<String> = wanted.status.iter().map(StatusRange::to_string).collect();
-    Err(ProbeError::from_cause(Cause::Status { status, expected: wanted.join(" or ") }))
+    let location = location.filter(|_| wanted.follow_redirects && (300..400).contains(&status))?;
+    Some(HttpOutcome::Redirect(status, location.to_vec()))
+}
+
+fn wrong_status(status: u16, checks: &CheckList, hop: &Hop<'_>) -> ProbeError {
+    let wanted: Vec<String> = hop.request.status.iter().map(StatusRange::to_string).collect();
+    let failed = checks.failed(&hop.secrets());
+    ProbeError::from_cause(Cause::Status { status, expected: wanted.join(" or "), failed })
 }
 
 fn http2_request(hop: &Hop<'_>) -> Result<Request<Full<Bytes>>, ProbeError> {
@@ -203,12 +202,23 @@ fn http2_request(hop: &Hop<'_>) -> Result<Request<Full<Bytes>>, ProbeError> {
 }
 
 async fn evaluate_http2(
+    context: ProbeContext<'_>,
     response: Response<Incoming>,
-    wanted: &HttpRequest,
+    hop: &Hop<'_>,
 ) -> Result<HttpOutcome, ProbeError> {
+    let wanted = &*hop.request;
+    let status = response.status().as_u16();
     let location = response.headers().get(LOCATION).map(|location| location.as_bytes());
-    let outcome = outcome(response.status().as_u16(), location, wanted)?;
+    let outcome = outcome(status, location, wanted);
     let mut body = response.into_body();
+    let Some(outcome) = outcome else {
+        let mut checks = CheckList::default();
+        while CheckList::is_possible(status)
+            && let Some(Some(Ok(frame))) = context.deadline.wait(body.frame()).await
+            && frame.data_ref().is_some_and(|part| checks.feed(part))
+        {}
+        return Err(wrong_status(status, &checks, hop));
+    };
     let mut check = outcome.body_check(wanted);
     while check.wants_more()
         && let Some(frame) = body.frame().await

@@ -8,6 +8,8 @@ use super::{
     headers,
     hop::Hop,
     outcome, patroni,
+    readyz::CheckList,
+    wrong_status,
 };
 use crate::probes::{
     io::{
@@ -50,18 +52,24 @@ pub(super) async fn exchange(
     };
     let (Head { status, location, framing }, first) = deadline.run("request", requesting).await?;
     let framing = if request.method == "HEAD" { Framing::Length(0) } else { framing };
-    let outcome = match outcome(status, location.as_deref(), request) {
-        Err(denial) if hop.selects_role && status == patroni::STATUS => {
+    let Some(outcome) = outcome(status, location.as_deref(), request) else {
+        // The status stands without its body.
+        let mut checks = CheckList::default();
+        if hop.selects_role && status == patroni::STATUS {
             let mut body = Vec::new();
             let collect = |part: &[u8]| {
                 body.extend_from_slice(part);
                 body.len() < patroni::MAX_BYTES
             };
-            // The status stands without its body.
             let _ = deadline.wait(read_body(stream, framing, first, collect)).await;
-            return Err(patroni::fault(&body).unwrap_or(denial));
+            if let Some(fault) = patroni::fault(&body) {
+                return Err(fault);
+            }
+        } else if CheckList::is_possible(status) {
+            let collect = |part: &[u8]| checks.feed(part);
+            let _ = deadline.wait(read_body(stream, framing, first, collect)).await;
         }
-        outcome => outcome?,
+        return Err(wrong_status(status, &checks, hop));
     };
     let mut check = outcome.body_check(request);
     let feed = |part: &[u8]| {

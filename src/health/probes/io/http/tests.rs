@@ -76,6 +76,17 @@ async fn status_decides_and_reason_names_expected_codes() {
             false,
             (ProbeOutcome::Failed, "connection closed before the end of the response"),
         ),
+        (
+            "HTTP/1.1 500 Error\r\n\r\n[+]ping ok\n[-]etcd failed: reason withheld\n\
+             [-]shutdown failed: reason withheld\nreadyz check failed\n",
+            false,
+            (ProbeOutcome::Failed, "status 500: etcd failed, shutdown failed"),
+        ),
+        (
+            "HTTP/1.1 500 Error\r\nContent-Length: 99\r\n\r\n[+]ping ok\n",
+            false,
+            (ProbeOutcome::Failed, "status 500, expected 200-299 or 301"),
+        ),
         ("", false, (ProbeOutcome::Failed, "connection closed before the end of the response")),
     ] {
         let (address, _server) = serve(response, open).await;

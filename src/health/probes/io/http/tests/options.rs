@@ -152,8 +152,8 @@ async fn an_echoed_request_is_masked() {
     assert_eq!(why, "no HTTP response: received \"GET /?<redacted> HTTP/1.1\"");
 }
 
-/// Serves cleartext HTTP/2: `/up`, a gRPC health service that knows `shop`, and endless bodies at
-/// `/endless` and `/slow`.
+/// Serves cleartext HTTP/2: `/up`, `/readyz`, a gRPC health service that knows `shop`, and endless
+/// bodies at `/endless` and `/slow`.
 async fn serve_http2() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -165,6 +165,9 @@ async fn serve_http2() -> SocketAddr {
         Ok::<_, Infallible>(
             match (path.as_str(), &request_body[..]) {
                 ("/up", _) => response.body(body(b"up")),
+                ("/readyz", _) => {
+                    response.status(500).body(body(b"[-]etcd failed: reason withheld"))
+                }
                 ("/endless", _) => {
                     let frames = futures_util::stream::repeat_with(|| {
                         Ok::<_, Infallible>(Frame::data(Bytes::from_static(&[b'x'; 9000])))
@@ -221,6 +224,10 @@ async fn http2_works_and_bodies_are_bounded() {
     assert_eq!(
         result(address, by(HttpRequest::get("/no"))).await,
         (Failed, "status 404, expected 200-299".to_owned())
+    );
+    assert_eq!(
+        result(address, by(HttpRequest::get("/readyz"))).await,
+        (Failed, "status 500: etcd failed".to_owned())
     );
     assert_eq!(probe_slow_server(by(HttpRequest::get("/")), b"", b"").await.outcome, Failed);
     let endless = HttpRequest { md5: Some("0".repeat(32)), ..HttpRequest::get("/slow") };
