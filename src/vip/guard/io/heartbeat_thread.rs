@@ -1,7 +1,7 @@
 //! Tells a worker that waits for CPU time or memory from one that hangs.
 
 use crate::guard::protocol::HEARTBEAT_THREAD;
-use std::{fs, time::Duration};
+use std::{fs, path::Path, time::Duration};
 
 /// The unit of CPU times in /proc (USER_HZ).
 const TICK: Duration = Duration::from_millis(10);
@@ -17,30 +17,54 @@ pub struct HeartbeatThread {
     cpu_time: Duration,
 }
 
-impl HeartbeatThread {
-    pub fn read(pid: u32) -> Option<Self> {
-        let stats: Vec<String> = fs::read_dir(format!("/proc/{pid}/task"))
-            .ok()?
-            .filter_map(|thread| fs::read(thread.ok()?.path().join("stat")).ok())
-            .map(String::from_utf8_lossy_owned)
-            .collect();
-        Self::parse(&stats)
+/// A thread's files in /proc.
+struct ThreadFiles {
+    /// See proc_pid_stat(5).
+    stat: String,
+    /// Starts with the CPU time in nanoseconds. Empty or zero, depending on the kernel's options.
+    schedstat: String,
+}
+
+impl ThreadFiles {
+    fn read(directory: &Path) -> Option<Self> {
+        Some(Self {
+            stat: String::from_utf8_lossy_owned(fs::read(directory.join("stat")).ok()?),
+            schedstat: fs::read_to_string(directory.join("schedstat")).unwrap_or_default(),
+        })
     }
 
-    /// Takes the proc_pid_stat(5) of each thread. The first stands in for one that has not started.
-    fn parse(stats: &[String]) -> Option<Self> {
+    /// A starved thread may run for less than a tick within a heartbeat timeout.
+    fn exact_cpu_time(&self) -> Option<Duration> {
+        let nanos: u64 = self.schedstat.split(' ').next()?.parse().ok()?;
+        (nanos > 0).then(|| Duration::from_nanos(nanos))
+    }
+}
+
+impl HeartbeatThread {
+    pub fn read(pid: u32) -> Option<Self> {
+        let threads: Vec<ThreadFiles> = fs::read_dir(format!("/proc/{pid}/task"))
+            .ok()?
+            .filter_map(|thread| ThreadFiles::read(&thread.ok()?.path()))
+            .collect();
+        Self::parse(&threads)
+    }
+
+    /// The first thread stands in for a heartbeat thread that has not started.
+    fn parse(threads: &[ThreadFiles]) -> Option<Self> {
         // The fields follow the name, which may contain anything.
         let fields = |stat| Some(str::rsplit_once(stat, ") ")?.1.split(' '));
         let is_busy = |state| matches!(state, "R" | "D");
-        let is_any_busy = stats.iter().filter_map(|stat| fields(stat)?.next()).any(is_busy);
+        let is_any_busy =
+            threads.iter().filter_map(|thread| fields(thread.stat.as_str())?.next()).any(is_busy);
         let name = format!(" ({HEARTBEAT_THREAD}) ");
-        let stat = stats.iter().find(|stat| stat.contains(&name)).or(stats.first())?;
-        let own: Vec<&str> = fields(stat)?.collect();
+        let thread =
+            threads.iter().find(|thread| thread.stat.contains(&name)).or(threads.first())?;
+        let own: Vec<&str> = fields(thread.stat.as_str())?.collect();
         let user_ticks: u32 = own.get(11)?.parse().ok()?;
         let system_ticks: u32 = own.get(12)?.parse().ok()?;
         Some(Self {
             has_work: is_busy(own[0]) || own[0] == "S" && is_any_busy,
-            cpu_time: TICK * user_ticks + TICK * system_ticks,
+            cpu_time: thread.exact_cpu_time().unwrap_or(TICK * user_ticks + TICK * system_ticks),
         })
     }
 
@@ -55,8 +79,9 @@ impl HeartbeatThread {
 mod tests {
     use super::*;
 
-    fn stat(name: &str, state: char, ticks: u32) -> String {
-        format!("7 ({name}) {state} 1 7 7 0 -1 64 9 0 0 0 {ticks} 50 0 0")
+    fn stat(name: &str, state: char, ticks: u32) -> ThreadFiles {
+        let stat = format!("7 ({name}) {state} 1 7 7 0 -1 64 9 0 0 0 {ticks} 50 0 0");
+        ThreadFiles { stat, schedstat: "0 0 0\n".to_owned() }
     }
 
     fn thread(state: char, ticks: u32) -> HeartbeatThread {
@@ -87,5 +112,16 @@ mod tests {
         assert!(!beside_busy('S', 100).is_kept_waiting(before), "a deadlock");
         assert!(!beside_busy('t', 100).is_kept_waiting(None), "a stopped thread");
         assert!(HeartbeatThread::read(std::process::id()).is_some());
+    }
+
+    #[test]
+    fn less_than_a_tick_is_progress() {
+        let after = |nanos: u64| {
+            let files = ThreadFiles { schedstat: format!("{nanos} 9 9\n"), ..stat("a", 'R', 100) };
+            HeartbeatThread::parse(&[files]).unwrap()
+        };
+        let before = Some(after(1_500_000_000));
+        assert!(after(1_502_000_000).is_kept_waiting(before));
+        assert!(!after(1_500_000_000).is_kept_waiting(before));
     }
 }
