@@ -56,6 +56,7 @@ impl Collector for Metrics {
         cluster::gossip(out, status, readings, reports_all)?;
         cluster::vips(out, status, readings)?;
         cluster::directors(out, status)?;
+        cluster::tracks(out, status)?;
         ratings::write(out, status, reports_all)?;
         services::health(out, status, reports_all)?;
         services::probes(out, &readings.probes)?;

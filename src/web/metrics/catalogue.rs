@@ -74,6 +74,9 @@ catalogue! {
             "Other directors that could take over now.";
         VIP_FITNESS_RATIO = gauge "lvs_vip_fitness_ratio" ["vip", "director"]
             "The director's [fitness](agent-config.md#fitness), from 0 to 1.";
+        TRACK_UP = gauge "lvs_track_up" ["director", "track"]
+            "1 if the director's [track](agent-config.md#track) passes; absent until its first \
+             result, and while the director is unreachable.";
         VIP_HELD_SECONDS = gauge "lvs_vip_held_seconds" ["vip"]
             "Time since the active director took over.";
         VIP_EPOCH = gauge "lvs_vip_epoch" ["vip"]

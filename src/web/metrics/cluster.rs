@@ -7,7 +7,7 @@ use super::{
 };
 use crate::source::NodeReadings;
 use lvs_api::status::{ClusterStatus, Health, NodeStatus, Status, Traffic, VipStatus};
-use lvs_model::{NodeName, Role, Severity, bgp::Route};
+use lvs_model::{NodeName, Role, Severity, TrackHealth, bgp::Route};
 use serde::Serialize;
 use std::{collections::BTreeMap, fmt};
 
@@ -178,4 +178,19 @@ pub fn directors(out: &mut MetricWriter<'_>, status: &Status) -> fmt::Result {
         catalogue::VIP_BGP_SESSION_UP,
         reachable.map(|(vip, of)| ([vip, of.node.as_str()], u64::from(of.session_up))),
     )
+}
+
+pub fn tracks(out: &mut MetricWriter<'_>, status: &Status) -> fmt::Result {
+    let mut rows = Vec::new();
+    for node in &status.nodes {
+        for (name, track) in &node.tracks {
+            let value: u64 = match track.state {
+                TrackHealth::Pending => continue,
+                TrackHealth::Passing => 1,
+                TrackHealth::Failing | TrackHealth::Refused => 0,
+            };
+            rows.push(([node.name.as_str(), name.as_str()], value));
+        }
+    }
+    out.gauge(catalogue::TRACK_UP, rows)
 }

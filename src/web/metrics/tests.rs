@@ -6,6 +6,7 @@ use lvs_api::status::{BgpDirector, Status, Traffic, VipProbeState, VipProbeStatu
 use lvs_base::io::scratch::repository_root;
 use lvs_health::ServiceProbeStats;
 use lvs_model::{
+    TrackHealth, TrackReport,
     bgp::Route,
     state::fixture::{name, target},
 };
@@ -32,6 +33,12 @@ fn scrape(node: &str) -> Scrape {
     service.vip_probe =
         Some(VipProbeStatus { state: VipProbeState::Passing, probers: Vec::new(), reason: None });
     status.nodes.iter_mut().for_each(|node| node.certificate_expires_unix_s = Some(1_800_000_000));
+    status.nodes[0].tracks = [
+        (name("api"), track(TrackHealth::Failing)),
+        (name("new"), track(TrackHealth::Pending)),
+        (name("uplink"), track(TrackHealth::Passing)),
+    ]
+    .into();
     let table = Some(TableLoad { entries: 4, size: 4096 });
     let mut readings = NodeReadings { ipvs: table, conntrack: table, ..NodeReadings::default() };
     let buckets = [1, 1, 0, 0, 0, 0, 0, 0, 0, 0];
@@ -41,6 +48,19 @@ fn scrape(node: &str) -> Scrape {
     readings.probes.latest.insert(target("http", "r1"), Duration::from_millis(250));
     readings.events.takeovers.insert("web".to_owned(), 2);
     Scrape { status, readings: Some(readings) }
+}
+
+fn track(state: TrackHealth) -> TrackReport {
+    TrackReport {
+        state,
+        weight: None,
+        priority_change: 0,
+        selects_role: false,
+        no_answer: false,
+        vips: BTreeSet::new(),
+        unsteady: false,
+        last_test: None,
+    }
 }
 
 fn assert_lines(text: &str, lines: &[&str]) {
@@ -73,6 +93,18 @@ fn active_director_reports_health_votes_and_traffic() {
             r#"lvs_probe_duration_seconds_bucket{service="http",le="0.0025"} 2"#,
             r#"lvs_probe_duration_seconds_bucket{service="http",le="+Inf"} 3"#,
         ],
+    );
+}
+
+#[test]
+fn tracks_with_a_result_are_reported() {
+    let text = render(scrape("d2"), None);
+    assert_eq!(
+        Vec::from_iter(text.lines().filter(|line| line.starts_with("lvs_track_up"))),
+        [
+            r#"lvs_track_up{director="d1",track="api"} 0"#,
+            r#"lvs_track_up{director="d1",track="uplink"} 1"#,
+        ]
     );
 }
 
