@@ -1,7 +1,7 @@
 #!/bin/bash
 # `doctor` passes a clean machine, finds a blocked or busy port, a dead interface and other programs
 # that use IPVS or VRRP, and the commands in its fixes work.
-# lab: --cluster none --packages nft:nftables,iptables-nft:iptables,socat:socat
+# lab: --cluster none --packages nft:nftables,iptables-nft:iptables,socat:socat,ethtool:ethtool
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/keepalived.sh"
 
@@ -54,6 +54,11 @@ end squatter router
 
 on d1 ip link add eth1 type veth peer name eth2
 expect "an interface that is down is found" finds interfaces "eth1 is down" --interface eth1
+# No card of the lab has LRO, but a bond without members does.
+on d1 sh -c 'ip link add bond7 type bond && ip link add link bond7 name upper type macvlan'
+expect "LRO below the VIP's interface is found" finds interfaces "uploads may crawl: bond7 merges" --interface upper
+found interfaces fix --interface upper | grep -o 'ethtool[^`]*' | on d1 sh
+expect "the fix turns it off" not finds interfaces LRO --interface upper
 refused "an address of another machine" "not an address of this machine" on d1 lvs-agent doctor --address 10.0.0.12
 
 on d1 ipvsadm -A -t 10.0.0.99:80

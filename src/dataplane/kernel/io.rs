@@ -41,6 +41,7 @@ pub use super::links::io::{
     arrivals::Arrivals,
     bonds, changes, lans,
     neighbours::arp_entries,
+    offloads::cards_with_lro,
     packet::{
         ETH_P_ARP, ETH_P_IPV6, PacketSocket, arp_socket, hardware_address, link_address,
         neighbour_socket,

@@ -65,7 +65,7 @@ pub(in crate::commands) fn diagnose(facts: &DoctorFacts) -> Vec<DoctorFinding> {
         Some((DoctorTopic::Kernel, kernel(facts, forwards))),
         forwards.then(|| (DoctorTopic::Modules, modules(facts))),
         forwards.then(|| (DoctorTopic::ConnectionTable, connection_table(facts))),
-        Some((DoctorTopic::Interfaces, interfaces(facts))),
+        Some((DoctorTopic::Interfaces, interfaces(facts, forwards))),
         Some((DoctorTopic::Clock, clock(facts))),
         facts
             .is_disk_unwritable
@@ -167,7 +167,7 @@ fn connection_table(facts: &DoctorFacts) -> (String, Vec<GradedProblem>) {
     (summary, faults)
 }
 
-fn interfaces(facts: &DoctorFacts) -> (String, Vec<GradedProblem>) {
+fn interfaces(facts: &DoctorFacts, forwards: bool) -> (String, Vec<GradedProblem>) {
     const CHOOSE: &str = "pass a permanent address of this machine as `--address`, here and to \
         `lvs-agent configure`";
     let mut names = facts.intent.interfaces.clone();
@@ -200,6 +200,12 @@ fn interfaces(facts: &DoctorFacts) -> (String, Vec<GradedProblem>) {
                 "a standby may attract the VIP's clients: {name} has proxy ARP for its network"
             ),
             format!("set net.ipv4.conf.{name}.proxy_arp_pvlan to 0"),
+        )
+    }));
+    faults.extend(facts.cards_with_lro.iter().filter(|_| forwards).map(|name| {
+        warning(
+            format!("clients' uploads may crawl: {name} merges packets (LRO), which IPVS may drop"),
+            format!("run `ethtool -K {name} lro off`, also at every boot"),
         )
     }));
     faults.extend(unreachable_peers(facts));

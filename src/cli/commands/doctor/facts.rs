@@ -13,6 +13,7 @@ use lvs_dataplane::kernel::{
     io::{
         Firewall, Ipvs, Modules, Ruleset,
         address::{Addresses, InstalledAddress},
+        cards_with_lro,
         changes::{self, LinkState, NetworkChange},
         cpu_deadline::{CpuDeadline, TIME_LIMIT},
         host_network, ipvs_uses_conntrack, read_proc_table, table_size,
@@ -130,6 +131,8 @@ pub(in crate::commands) struct DoctorFacts {
     pub(super) bridges: BTreeMap<String, BTreeSet<String>>,
     /// The VIP interfaces that answer ARP for other hosts of their own network.
     pub(super) proxies_arp: BTreeSet<String>,
+    /// The cards that receive clients' packets, and merge them by large receive offload.
+    pub(super) cards_with_lro: BTreeSet<String>,
     pub(super) unix_s: u64,
     pub(super) is_clock_synchronised: Option<bool>,
     /// The disk of `data_dir` is full or read-only.
@@ -160,6 +163,19 @@ fn proxies_arp(interface: &str) -> bool {
 }
 
 impl Intent {
+    /// The interfaces on which clients arrive. Until one is known, that of the node's address.
+    fn vip_interfaces<'a>(
+        &'a self,
+        own: Option<&'a ChosenAddress>,
+    ) -> impl Iterator<Item = &'a str> {
+        let mut names: Vec<&String> =
+            self.interfaces.iter().chain(self.deployment.local_names.values()).collect();
+        if names.is_empty() {
+            names.extend(own.and_then(|own| own.interface.as_ref()));
+        }
+        names.into_iter().map(String::as_str)
+    }
+
     pub(super) fn ports(&self) -> [AgentPort; 3] {
         let number = self.address.map_or(DEFAULT_PORT, |address| address.port());
         [(true, number), (false, number), (false, number.saturating_add(1))]
@@ -192,6 +208,8 @@ impl DoctorFacts {
             vrrp_pids.contains(pid) || ProcessOwner::read(*pid) == Some(ProcessOwner::Service)
         });
         let services = Ipvs::default().list_services().await.ok().flatten();
+        let cards_with_lro =
+            intent.vip_interfaces(address.as_ref().ok()).flat_map(cards_with_lro).collect();
         Ok(Self {
             is_root: rustix::process::geteuid().is_root(),
             is_network_hidden: firewall.as_ref().is_err_and(|error| {
@@ -208,6 +226,7 @@ impl DoctorFacts {
             links: links()?,
             bridges: intent.interfaces.iter().filter_map(|name| bridge(name)).collect(),
             proxies_arp: intent.interfaces.iter().filter(|it| proxies_arp(it)).cloned().collect(),
+            cards_with_lro,
             unix_s: BootClock.unix_now().as_secs(),
             is_clock_synchronised: clock_sync::is_synchronised(),
             is_disk_unwritable: write_failures::looks_unwritable(&intent.data_dir),

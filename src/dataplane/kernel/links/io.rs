@@ -5,6 +5,7 @@ pub mod bonds;
 pub mod changes;
 pub mod lans;
 pub(crate) mod neighbours;
+pub(crate) mod offloads;
 pub(crate) mod packet;
 pub(crate) mod tunnels;
 pub(crate) mod virtual_links;

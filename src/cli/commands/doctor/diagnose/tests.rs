@@ -36,6 +36,7 @@ fn healthy() -> DoctorFacts {
         links: [("eth0".to_owned(), LinkState::Up)].into(),
         bridges: [].into(),
         proxies_arp: [].into(),
+        cards_with_lro: [].into(),
         unix_s: 1_800_000_000,
         is_clock_synchronised: Some(true),
         is_disk_unwritable: false,
@@ -63,6 +64,13 @@ fn full_disk_is_a_warning() {
 }
 
 #[test]
+fn lro_is_harmless_without_ipvs() {
+    let mut facts = DoctorFacts { cards_with_lro: ["eth0".to_owned()].into(), ..healthy() };
+    facts.intent.uses_ipvs = false;
+    assert!(diagnose(&facts).iter().all(|finding| finding.severity == Grade::Ok));
+}
+
+#[test]
 fn healthy_machine_passes_every_topic() {
     let grades: Vec<Grade> = diagnose(&healthy()).iter().map(|found| found.severity).collect();
     assert_eq!(grades, [Grade::Ok; 8]);
@@ -72,7 +80,8 @@ fn healthy_machine_passes_every_topic() {
 fn each_fault_gives_one_finding_with_a_fix() {
     use Grade::{Error, Warning};
     type Case = (fn(&mut DoctorFacts), Grade, &'static str);
-    let cases: [Case; 22] = [
+    let cases: [Case; 23] = [
+        (|facts| facts.cards_with_lro = ["eth0".into()].into(), Warning, "eth0 merges packets"),
         (|facts| facts.proxies_arp = ["eth0".into()].into(), Warning, "proxy ARP"),
         (
             |facts| facts.bridges = [("br0".into(), ["eth0".into(), "tap0".into()].into())].into(),
