@@ -25,6 +25,7 @@ mod own_decisions;
 mod pass_log;
 mod plan;
 mod pool;
+mod pool_changes;
 mod reachability;
 mod readiness;
 mod refusals;

@@ -37,11 +37,13 @@ impl PassLog {
         report.error = error;
     }
 
-    /// Logs the steps about to run. `drifted` is true if they revert an external change.
+    /// Logs the steps about to run, which change these `servers`. `drifted` is true if they revert
+    /// an external change.
     pub fn steps(
         &mut self,
         report: &mut ReconcileReport,
         steps: &[&KernelStep],
+        servers: Option<&str>,
         observed: &KernelState,
         drifted: bool,
         now: BootInstant,
@@ -67,7 +69,7 @@ impl PassLog {
             }
         }
         if !drifted || logged > 0 {
-            info!(steps = steps.len(), drifted, "updating the kernel");
+            info!(servers, steps = steps.len(), drifted, "updating the kernel");
         }
     }
 }
@@ -108,7 +110,14 @@ mod tests {
         let drifts = |steps: &[&KernelStep]| {
             let mut report = ReconcileReport::default();
             let kernel = KernelState::default();
-            PassLog::default().steps(&mut report, steps, &kernel, true, BootInstant::default());
+            PassLog::default().steps(
+                &mut report,
+                steps,
+                None,
+                &kernel,
+                true,
+                BootInstant::default(),
+            );
             report.drift_count
         };
         assert_eq!((drifts(&[&remove, &add]), drifts(&[&add])), (0, 1));

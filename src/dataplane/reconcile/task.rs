@@ -17,6 +17,7 @@ use super::{
     own_decisions::own_decisions,
     pass_log::PassLog,
     plan::{foreign_services, plan, service_changes},
+    pool_changes::pool_changes,
     readiness::{add_unverified, vip_readiness},
     refused_steps::RefusedSteps,
     slow_start::SlowStart,
@@ -340,10 +341,20 @@ impl<P: DataPlane> Reconciler<P> {
         }
         self.handled = None;
         let failures = self.execute(&inputs.state, &steps).await;
-        info!(steps = steps.len(), failures = failures.len(), "applied a small change to IPVS");
+        let servers = self.changed_servers(&inputs.state, &steps);
+        info!(
+            servers,
+            steps = steps.len(),
+            failures = failures.len(),
+            "applied a small change to IPVS"
+        );
         if !failures.is_empty() {
             self.settled = None;
         }
+    }
+
+    fn changed_servers(&self, state: &ClusterState, steps: &[KernelStep]) -> Option<String> {
+        pool_changes([state, self.programmed.as_deref().unwrap_or(state)], steps)
     }
 
     async fn execute(&mut self, state: &ClusterState, steps: &[KernelStep]) -> Vec<StepFailure> {
@@ -420,7 +431,7 @@ impl<P: DataPlane> Reconciler<P> {
         } else {
             (Vec::new(), planned)
         };
-        self.log_steps(&wanted, &observed, &steps, now);
+        self.log_steps(&inputs.state, &wanted, &observed, &steps, now);
         // Drop our reference to the cached tables first, so that executing steps does not copy
         // them.
         let unchanged = steps.is_empty().then_some(observed);
@@ -560,6 +571,7 @@ impl<P: DataPlane> Reconciler<P> {
 
     fn log_steps(
         &mut self,
+        state: &ClusterState,
         wanted: &Desired,
         observed: &KernelState,
         steps: &[KernelStep],
@@ -578,7 +590,8 @@ impl<P: DataPlane> Reconciler<P> {
         // Rejected steps are not drift: that state never existed.
         let others: Vec<&KernelStep> =
             steps.iter().filter(|step| !self.refused.contains(step)).collect();
-        self.log.steps(&mut self.report, &others, observed, drifted, now);
+        let servers = self.changed_servers(state, steps);
+        self.log.steps(&mut self.report, &others, servers.as_deref(), observed, drifted, now);
     }
 
     /// Drops claims that have left the configuration and no longer have any kernel state.
