@@ -59,6 +59,9 @@ pub struct NodeNetwork {
     /// separately.
     #[serde(skip)]
     pub ipvs_sysctls: BTreeSet<String>,
+    /// On directors: `net.ipv4.vs.conntrack` is on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ipvs_uses_conntrack: bool,
     /// The agent's address has no on-link network: it is a /32 or /128, or on `lo`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub off_network: bool,
@@ -140,6 +143,7 @@ impl NodeNetwork {
                 .cloned()
                 .collect(),
             ipvs_sysctls: self.ipvs_sysctls.clone(),
+            ipvs_uses_conntrack: self.ipvs_uses_conntrack,
             off_network: self.off_network,
             tcp_ports: self.tcp_ports.clone().filter(|ports| ports.len() <= MAX_TCP_PORTS),
         }

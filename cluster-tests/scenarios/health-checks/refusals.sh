@@ -1,7 +1,7 @@
 #!/bin/bash
 # A web server's crash fails no new connection, with each forwarding method, in both address families
 # and for sticky clients. Refusals that cannot be avoided, and those of health checks, come at once.
-# lab: --both-kernels --packages nft:nftables -- eight crashes, three of them under requests to eight addresses
+# lab: --both-kernels --packages nft:nftables -- nine crashes, four of them under requests to eight addresses
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/nat.sh"
 
@@ -51,6 +51,8 @@ for name in {4,6}.{100..103}; do
   expect_ge "$name.delayed_requests" "${SLOW[$name]}" 1
 done
 
+expect "the log names the server that left the pool" logged 'IPVS.* servers=.*/r1-v[46] weight 0' d1
+
 echo "== refusals that are not withheld"
 crash-web r1
 expect_le member_ms "$(refusal_ms d1 "$(address r1)")" 10
@@ -71,6 +73,16 @@ sleep 1
 crash-web r3
 expect_le last_server_ms "$(refusal_ms c "$VIP")" 10
 start-web r2 && start-web r3 && recover r1
+
+echo "== conntrack on a director, which would delay the second attempt"
+withholds_for() { on "$1" nft list table ip lvs-agent-refusals | sed -n '/set ports/,/}/p' | grep -q "$VIP"; }
+on "$(holder)" sysctl -qw net.ipv4.vs.conntrack=1
+expect "the servers learn of it" wait_until 5 not withholds_for r1
+crash r1
+expect_eq "delayed requests" "$(cat "$SCRATCH"/[46].1*.log | awk '$2 >= 1000' | wc -l)" 0
+on "$(holder)" sysctl -qw net.ipv4.vs.conntrack=0
+recover r1
+expect "without it they withhold again" wait_until 5 withholds_for r1
 
 echo "== the table and its agent"
 mark

@@ -7,13 +7,55 @@ use lvs_model::{
 };
 use std::net::{IpAddr, SocketAddr};
 
+/// The connections that directors keep in conntrack, by `net.ipv4.vs.conntrack`.
+///
+/// IPVS drops the repeated SYN of such a connection, and schedules only the third (`ip_vs_in_hook`
+/// in net/netfilter/ipvs/ip_vs_core.c). A withheld refusal would cost its client three seconds.
+#[derive(Clone, Copy)]
+enum Tracked {
+    Nothing,
+    /// The agent has set the sysctl for IPv6 source NAT, and exempts direct routing and tunnels.
+    Nat,
+    All,
+}
+
+impl Tracked {
+    fn new(state: &ClusterState, director_uses_conntrack: bool) -> Self {
+        let settings = &state.rules.ipvs;
+        let mut configured = settings.nodes.values().chain([&settings.all]);
+        let mut servers =
+            state.rules.services.values().flat_map(|service| state.destinations(service));
+        let needs_sysctl = |server: &RealServer| {
+            server.forward == ForwardMethod::SourceNat && server.address.is_ipv6()
+        };
+        if configured.any(|values| values.get("conntrack").is_some_and(|value| value != "0")) {
+            Self::All
+        } else if !director_uses_conntrack {
+            Self::Nothing
+        } else if servers.any(needs_sysctl) {
+            Self::Nat
+        } else {
+            Self::All
+        }
+    }
+
+    fn covers(self, server: &RealServer) -> bool {
+        match self {
+            Self::Nothing => false,
+            Self::Nat => server.forward.is_nat(),
+            Self::All => true,
+        }
+    }
+}
+
 /// The addresses and ports of this node's servers. The caller adds those of the members.
-pub fn withheld_refusals(inputs: &ReconcileInputs) -> Refusals {
+pub fn withheld_refusals(inputs: &ReconcileInputs, director_uses_conntrack: bool) -> Refusals {
     let mut refusals = Refusals::default();
     if !inputs.may_act() || !inputs.roles.has(Role::RealServer) {
         return refusals;
     }
     let state = &inputs.state;
+    let tracked = Tracked::new(state, director_uses_conntrack);
     let evidence = inputs.shared_evidence();
     for service in state.rules.services.values().filter(|service| service.servers.len() > 1) {
         let mut judgement = None;
@@ -27,7 +69,8 @@ pub fn withheld_refusals(inputs: &ReconcileInputs) -> Refusals {
             let ports = served_ports(state, service, own);
             for address in served_addresses(state, service, own).filter(|_| !ports.is_empty()) {
                 refusals.addresses.insert(address);
-                if !can_be_replaced(service, decisions, index, Family::from_address(&address)) {
+                let family = Family::from_address(&address);
+                if tracked.covers(own) || !can_be_replaced(service, decisions, index, family) {
                     continue;
                 }
                 let endpoints = ports.iter().map(|port| SocketAddr::new(address, *port));
@@ -99,10 +142,15 @@ mod tests {
     use std::sync::Arc;
 
     fn withheld_after(change: impl FnOnce(&mut ClusterState)) -> Vec<String> {
+        withheld(false, change)
+    }
+
+    fn withheld(uses_conntrack: bool, change: impl FnOnce(&mut ClusterState)) -> Vec<String> {
         let inputs = ReconcileInputs { vips_ready: Arc::new(all_vips_ready()), ..real_server() };
         let mut state = (*inputs.state).clone();
         change(&mut state);
-        let refusals = withheld_refusals(&ReconcileInputs { state: Arc::new(state), ..inputs });
+        let inputs = ReconcileInputs { state: Arc::new(state), ..inputs };
+        let refusals = withheld_refusals(&inputs, uses_conntrack);
         refusals.ports.union(&refusals.nat_ports).map(ToString::to_string).collect()
     }
 
@@ -160,6 +208,32 @@ mod tests {
                 own.port = port;
             });
             assert_eq!(withheld.concat(), expected, "{forward:?}, {listener}");
+        }
+    }
+
+    #[test]
+    fn conntrack_on_a_director_withholds_nothing() {
+        let conntrack = |value: &str| [("conntrack".to_owned(), value.to_owned())].into();
+        assert_eq!(withheld(true, |_| {}), [""; 0]);
+        assert_eq!(withheld_after(|state| state.rules.ipvs.all = conntrack("1")), [""; 0]);
+        let on_d2 = |state: &mut ClusterState| {
+            state.rules.ipvs.nodes.insert(name("d2"), conntrack("1"));
+        };
+        assert_eq!(withheld_after(on_d2), [""; 0]);
+        assert_eq!(withheld_after(|state| state.rules.ipvs.all = conntrack("0")).len(), 1);
+    }
+
+    #[test]
+    fn conntrack_for_source_nat_spares_direct_routing() {
+        for (forward, expected) in [(ForwardMethod::Dr, "192.0.2.100:80"), (ForwardMethod::Nat, "")]
+        {
+            let withheld = withheld(true, |state| {
+                server_of(&mut state.rules, "r1").forward = forward;
+                let masqueraded = server_of(&mut state.rules, "r3");
+                masqueraded.forward = ForwardMethod::SourceNat;
+                masqueraded.address = "2001:db8::23".parse().unwrap();
+            });
+            assert_eq!(withheld.concat(), expected, "{forward:?}");
         }
     }
 }

@@ -16,7 +16,7 @@ use lvs_dataplane::kernel::io::{
     Modules,
     address::{AddressError, Addresses},
     changes::{DrainedChanges, LinkEvents, NetworkChange},
-    has_ipv4_default_route, ipvs_sysctls, node_network, tcp_sockets,
+    has_ipv4_default_route, ipvs_sysctls, ipvs_uses_conntrack, node_network, tcp_sockets,
 };
 use lvs_model::{NodeNetwork, Role, config::AgentConfig, state::ClusterState};
 use std::{future::pending, net::SocketAddr, sync::Arc, time::Duration};
@@ -134,6 +134,7 @@ impl HostWatch {
             network.missing_modules.clone_from(self.modules.missing());
             if config.roles.has(Role::Director) {
                 network.ipvs_sysctls = ipvs_sysctls();
+                network.ipvs_uses_conntrack = ipvs_uses_conntrack();
             }
         }
         let is_director = state.is_director(&config.node);

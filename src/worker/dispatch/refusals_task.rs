@@ -49,7 +49,7 @@ impl RefusalsTask {
             tokio::select! {
                 () = shutdown.cancelled() => break,
                 changed = self.next_change(&wanted) => wanted = Arc::new(changed),
-                // Gossip changes often, and the members' addresses are not urgent.
+                // Gossip changes often, and the members' addresses and settings are not urgent.
                 () = sleep(delay), if is_in_use => if self.view.has_changed().unwrap_or(false) {
                     wanted = Arc::new(self.wanted());
                 },
@@ -82,7 +82,11 @@ impl RefusalsTask {
         if !is_enabled || is_withdrawn {
             return Refusals::default();
         }
-        let mut refusals = withheld_refusals(&pools);
+        let director_uses_conntrack = view.nodes.iter().any(|(name, node)| {
+            pools.state.is_director(name)
+                && node.network.as_ref().is_some_and(|network| network.ipvs_uses_conntrack)
+        });
+        let mut refusals = withheld_refusals(&pools, director_uses_conntrack);
         if refusals.addresses.is_empty() {
             return refusals;
         }
