@@ -13,13 +13,12 @@ start_api() {
   mkdir -p "$SCRATCH/$1" && respond "$1" '200 OK'
   on "$1" env -C "$SCRATCH/$1" openssl s_server -quiet -HTTP -accept 6443 -key "$SCRATCH/key" -cert "$SCRATCH/certificate" >/dev/null 2>&1 </dev/null &
 }
-respond() { printf 'HTTP/1.0 %s\r\nContent-Length: 0\r\n\r\n' "$2" >"$SCRATCH/$1/readyz"; }
+respond() { printf 'HTTP/1.0 %s\r\n\r\n%s\n' "$2" "${3:-ok}" >"$SCRATCH/$1/readyz"; }
 api_is_ready() { on c curl -skf -m 1 "https://$VIP:6443/readyz"; }
 start_pod() { start_container "$1" "$LVS_LAB_BUNDLE"; }
 configure() {
   sed "s/10.0.0.13/$(address r1)/" "$EXAMPLES/kubernetes/agent.toml" | put_file "$1" agent.toml
-  sed 's/cp1/d1/; s/cp2/d2/; s/cp3/r1/' "$EXAMPLES/kubernetes/cluster.toml" | put_file "$1" cluster.toml
-  sed "s/10.0.0.11/$(address "$1")/" "$EXAMPLES/kubernetes/apiserver.toml" | put_file "$1" apiserver.toml
+  put_file "$1" cluster.toml <"$EXAMPLES/kubernetes/cluster.toml"
   put_file "$1" enrol.secret <<<"$SECRET"
 }
 has_joined() { [ "$(status_within "$1" .cluster.quorum)" = true ]; }
@@ -57,10 +56,10 @@ pause_machines 2 d1 && collect watch
 expect_eq "changes of holder in a pause of 2 s" "$(value changes "$LINE")" 0
 
 echo "== an API server that is not ready"
-respond d1 '500 Internal Server Error'
+respond d1 '500 Internal Server Error' '[-]etcd failed: reason withheld'
 expect "the VIP leaves it" wait_until 10 eval 'held && ! holds d1'
-# Two failed tests, and the 3.6 s for which a backup awaits a better advertisement.
-expect_le moved_after_ms "$WAITED" 6000
+expect_le moved_after_ms "$WAITED" 1000
+expect "status gives the API server's reason" eval 'status_within d1 ".problems[]" | grep "track apiserver.*etcd failed"'
 expect "clients reach a ready one" wait_until 2 api_is_ready
 expect "its liveness probe still passes" is_healthy d1
 expect_eq zombies "$(zombies d1)" 0

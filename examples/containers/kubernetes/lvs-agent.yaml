@@ -17,7 +17,7 @@ spec:
       image: localhost/lvs-agent:0.7.0
       imagePullPolicy: Never
       resources:
-        # A CPU limit would delay the VRRP advertisements.
+        # A CPU limit would delay the renewals of the lease.
         requests: { cpu: 50m, memory: 64Mi }
       securityContext:
         readOnlyRootFilesystem: true
