@@ -125,7 +125,7 @@ play() {
 }
 
 health_says() { ask d1 health | tee "$SCRATCH/health" | grep -E -- "$1"; }
-scheduled() { on "$(holder)" ipvsadm -Ln --stats | awk -v server="$(address "$1"):6443" '$2 == server { print $3 }'; }
+open_connections() { on "$(holder)" ipvsadm -Ln | awk -v server="$(address "$1"):6443" '$2 == server { print $5 }'; }
 first_node() {
   local host
   for host in "${NODES[@]}"; do
@@ -145,9 +145,10 @@ first_node() {
 }
 balancing() {
   local host
-  on "$(holder)" ipvsadm --zero
-  start_client c && sleep 3 && stop_client c
-  for host in "${NODES[@]}"; do expect_ge "connections_to_$host" "$(scheduled "$host")" 5; done
+  start open on c bash -c 'for _ in {1..30}; do exec {socket}<>"/dev/tcp/$VIP/6443"; done; sleep 2'
+  sleep 1
+  for host in "${NODES[@]}"; do expect_ge "connections_to_$host" "$(open_connections "$host")" 9; done
+  wait "${PIDS[open]}"
 }
 reasons() {
   POLL=2 wait_until 90 is_settled || give_up "the agents do not settle"
