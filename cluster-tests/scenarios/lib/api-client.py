@@ -9,8 +9,8 @@ import signal
 import socket
 import ssl
 import sys
-import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 TLS.check_hostname = False
@@ -32,7 +32,8 @@ def request():
 
 
 signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+pool = ThreadPoolExecutor(max_workers=30)
 first = time.monotonic()
 for count in itertools.count(1):
-    threading.Thread(target=request).start()
+    pool.submit(request)
     time.sleep(max(0, first + count / 10 - time.monotonic()))

@@ -12,14 +12,15 @@
 . "$(dirname "$0")/../lib/manual.sh"
 
 SETUPS=${SETUPS:-$(short_or_long agent 'agent keepalived')}
-ROWS=${ROWS:-$(echo {restart,reboot,crash,power_loss}:{active,standby})}
+ROWS=${ROWS:-$(echo {power_loss,crash,restart,reboot}:{active,standby})}
 NODES=(d1 d2 r1)
 CLIENT=$(dirname "$0")/../lib/api-client.py
 recipe() { example kubernetes "$@" | sed "s/cp1/d1/; s/cp2/d2/; s/cp3/r1/; s/10.0.0.13/$(address r1)/"; }
 SHUTDOWN_DELAY=$(recipe '2. Create' yaml | sed -n 's/.*shutdown-delay-duration, value: \([0-9]*s\).*/\1/p')
 
 # The control plane.
-openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=apiserver -keyout "$SCRATCH/key" -out "$SCRATCH/certificate" 2>/dev/null
+openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=apiserver -keyout "$SCRATCH/key" -out "$SCRATCH/certificate" 2>/dev/null
+export GOGC=300
 declare -A API=() ETCD=()
 peer() { echo "$1=http://$(address "$1"):2380"; }
 start_etcd() {
@@ -37,6 +38,13 @@ start_api() {
   API[$1]=$! && disown
 }
 stop_api() { kill "${API[$1]}" && POLL=0.25 wait_until 70 not test -d "/proc/${API[$1]}"; }
+etcdctl() { on "$1" "$LVS_LAB_KUBERNETES/etcdctl" "${@:2}"; }
+# Only the present leader accepts the request.
+lead_etcd() {
+  local host id && id=$(etcdctl "$1" endpoint status | awk -F ', ' '{ print $2 }')
+  for host in "${NODES[@]}"; do etcdctl "$host" move-leader "$id" >/dev/null 2>&1 && return; done
+  give_up "$1 does not become etcd's leader"
+}
 # is_ready HOST ADDRESS:PORT
 is_ready() { on "$1" curl -skf -m 1 -o /dev/null "https://$2/readyz"; }
 await_api() { POLL=1 wait_until 60 is_ready c "$(address "$1"):6443" || give_up "the API server of $1 does not get ready"; }
@@ -68,7 +76,8 @@ boot() {
   power-on "$1"
   is_agent || start_keepalived "$1"
   start_etcd "$1" && start_api "$1"
-  # The kubelet starts with the node.
+  # The kubelet starts long before its API server is ready. An agent first needs a moment.
+  ! is_agent || wait_until 1 vip_on_lo "$1" || give_up "the agent of $1 does not start"
   start_client "$1"
   await_api "$1"
 }
@@ -85,29 +94,38 @@ crash() { kill -KILL "${API[$1]}" && sleep 3 && start_api "$1" && await_api "$1"
 reboot() { shut_down "$1" && stop_client "$1" && stop_api "$1" && power-off "$1" && sleep 3 && boot "$1"; }
 power_loss() { disown "${CLIENTS[$1]}" && power-off "$1" && sleep 6 && boot "$1"; }
 
-# choose active|standby: prints that node. The worst node to lose is also the agents' leader.
+# choose active|standby: prints a node that holds the address, or one that does not. Among agents it
+# is the leader, whose loss is the worst.
 choose() {
-  local node leader
-  if is_agent; then
-    leader=$(status d1 .cluster.leader)
-    holds "$leader" || on d1 lvs-agent switchover kubernetes --to "$leader" --wait >/dev/null
+  local node
+  if ! is_agent; then
+    if [ "$1" = active ]; then holder; else another_than "$(holder)"; fi
+    return
   fi
-  [ "$1" = standby ] || { holder && return; }
-  for node in "${NODES[@]}"; do holds "$node" || { echo "$node" && return; }; done
+  node=$(status d1 .cluster.leader)
+  case $1:$(holder) in
+  "active:$node") ;;
+  active:*) move_to "$node" ;;
+  "standby:$node") move_to "$(another_than "$node")" ;;
+  esac
+  echo "$node"
 }
+another_than() { printf '%s\n' "${NODES[@]}" | grep -m 1 -vx "$1"; }
+move_to() { on d1 lvs-agent switchover kubernetes --to "$1" --wait >&2; }
 
-declare -A RESULT=()
 # play EVENT:NODE
 play() {
   local event=${1%:*} node host begun failed last
   POLL=2 wait_until 90 is_settled || give_up "$SETUP does not settle before $1"
   node=$(choose "${1#*:}")
+  if [ "${1#*:}" = active ]; then holds "$node"; else not holds "$node"; fi || give_up "$node is not ${1#*:}"
+  [ "$event" != power_loss ] || lead_etcd "$node"
   rm -f "$SCRATCH"/requests.*
   for host in c "${NODES[@]}"; do start_client "$host"; done
   sleep 1
   now_ms begun
   "$event" "$node" || give_up "$SETUP: $1 fails"
-  POLL=2 wait_until 90 is_settled || give_up "$SETUP does not settle after $1"
+  POLL=1 wait_until 90 is_settled || give_up "$SETUP does not settle after $1"
   sleep 1
   for host in c "${NODES[@]}"; do
     stop_client "$host" && [ "$(grep -c ' ok$' "$SCRATCH/requests.$host")" -ge 20 ] || give_up "$SETUP, $1: the client on $host did not run"
@@ -116,7 +134,7 @@ play() {
   sort -k 2n "$SCRATCH/failed" | tail -n 8
   failed=$(wc -l <"$SCRATCH/failed")
   last=$(awk '$2 > last { last = $2 } END { print last + 0 }' "$SCRATCH/failed")
-  RESULT[$SETUP $1]="$failed failed, the last after $last ms"
+  echo "$SETUP, $1: $failed failed, the last after $last ms"
   case $SETUP:$event in
   agent:restart | agent:reboot) expect_eq "$1: failed requests" "$failed" 0 ;;
   agent:*) expect_le "${1/:/_}_last_failure_ms" "$last" 1000 ;;
@@ -124,7 +142,7 @@ play() {
   esac
 }
 
-health_says() { ask d1 health | tee "$SCRATCH/health" | grep -E -- "$1"; }
+health_says() { ask d1 health | tee -a "$LVS_LAB_LOG/health.log" | grep -E -- "$1"; }
 open_connections() { on "$(holder)" ipvsadm -Ln | awk -v server="$(address "$1"):6443" '$2 == server { print $5 }'; }
 first_node() {
   local host
@@ -137,7 +155,7 @@ first_node() {
   POLL=1 expect "the address exists before any API server" wait_until 30 held
   POLL=1 expect "health is critical" wait_until 30 health_says CRITICAL
   # The first API server is not on the node that happens to hold the address.
-  FIRST=$(choose standby)
+  FIRST=$(another_than "$(holder)")
   start_api "$FIRST" && await_api "$FIRST"
   for host in c "${NODES[@]}"; do expect "$host reaches the first API server" wait_until 2 is_ready "$host" "$VIP:6443"; done
   for host in "${NODES[@]}"; do [ "$host" = "$FIRST" ] || { start_api "$host" && await_api "$host"; }; done
@@ -159,7 +177,7 @@ reasons() {
   POLL=2 wait_until 90 is_settled || give_up "r1 does not return"
   kill "${API[d2]}"
   POLL=0.5 expect "health names a shutdown" wait_until 2 health_says 'd2.*shutdown failed'
-  POLL=0.5 expect "and then the closed port" wait_until 10 health_says 'd2.*(refused|closed|not listen)'
+  POLL=0.5 expect "and then the closed port" wait_until 10 health_says 'd2.*(refused|no process listens)'
   POLL=0.25 wait_until 70 not test -d "/proc/${API[d2]}" && start_api d2 && await_api d2
 }
 
@@ -175,6 +193,5 @@ for SETUP in $SETUPS; do
     for host in "${NODES[@]}"; do start_keepalived "$host"; done
   fi
   for row in $ROWS; do play "$row"; done
-  ! is_agent || reasons
+  if is_agent; then reasons; fi
 done
-for row in $ROWS; do for SETUP in $SETUPS; do echo "$row, $SETUP: ${RESULT[$SETUP $row]}"; done; done
