@@ -131,7 +131,7 @@ mod tests {
         let settings = IpvsSettings {
             all: values(&[("conntrack", "0"), ("sloppy_tcp", "1")]),
             nodes: [(d1.clone(), values(&[("conntrack", "1")]))].into(),
-            sync: None,
+            ..IpvsSettings::default()
         };
         assert_eq!(
             settings.for_node(Some(&d1)),

@@ -379,11 +379,9 @@ mod tests {
                 is_active: true,
                 expires_s: 900,
             };
-            let sent_count = messages(
-                1,
-                max_bytes,
-                &vec![(connection, SyncRoute { forward: Forward::Direct, mark: 0 }); BURST],
-            );
+            let burst =
+                encode(&vec![(connection, SyncRoute { forward: Forward::Direct, mark: 0 }); BURST]);
+            let sent_count = messages(1, max_bytes, &SyncEntry::all(&burst).collect::<Vec<_>>());
             assert!(
                 sent_count.len() * DATAGRAM_BYTES < SOCKET_BYTES / 2,
                 "{client}: {}",
