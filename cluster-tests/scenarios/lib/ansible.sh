@@ -52,7 +52,8 @@ play() {
   echo "    ansible-playbook $*"
   ansible_tool playbook -i "$INVENTORY" -vvv --diff "$@" >"$SCRATCH/last-output" 2>&1 || status=$?
   cat "$SCRATCH/last-output" >>"$PLAYS"
-  sed -n '/^\(fatal\|failed\|ERROR\|\[ERROR\)/,/^\(}\|$\)/p; /^PLAY RECAP/,$p' "$SCRATCH/last-output" | cut -c 1-300 | tail -n 40 | sed 's/^/    | /'
+  sed -n '/^\(fatal\|failed\|ERROR\|\[ERROR\)/,/^\(}\|$\)/p; /^PLAY RECAP/,$p' "$SCRATCH/last-output" |
+    grep -v '^ \{9\}' | cut -c 1-300 | tail -n 40 | sed 's/^/    | /'
   return $status
 }
 printed() { grep -qE -- "$1" "$SCRATCH/last-output"; }

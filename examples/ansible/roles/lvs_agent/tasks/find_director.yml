@@ -31,8 +31,8 @@
       - ids | length <= 1
     fail_msg: >-
       {{ 'The hosts are in different clusters: ' ~ ids | join(', ') ~ '. See `lvs-agent status` on each.' if ids | length > 1 else
-         'No director with a quorum responds. A new cluster is created only in a run that reaches every host, if none of them is a
-         member. If the directors are lost, restore a backup with `lvs-agent recover`.' }}
+         'No director with a quorum responds. A new cluster is created only in a run that reaches every host, '
+         ~ 'if none of them is a member. If the directors are lost, restore a backup with `lvs-agent recover`.' }}
     quiet: true
   vars:
     ids: "{{ (__lvs_agent_seen_ids + __lvs_agent_cluster_ids | default([])) | unique | list }}"
