@@ -11,7 +11,7 @@
     __lvs_agent_before.rc == 0 and (__lvs_agent_before.stdout | from_json).conditions
     | selectattr('code', 'eq', 'file_not_loaded')
     | selectattr('node', 'eq', (__lvs_agent_before.stdout | from_json).self)
-    | selectattr('message', 'match', '/etc/lvs-agent/agent.toml') | list | length > 0
+    | selectattr('message', 'search', '/etc/lvs-agent/agent.toml') | list | length > 0
   notify: Load the settings of lvs-agent
 
 - name: Read the present files
