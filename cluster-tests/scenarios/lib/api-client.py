@@ -24,7 +24,7 @@ def request():
             with TLS.wrap_socket(plain) as stream:
                 stream.sendall(b"GET /version HTTP/1.0\r\n\r\n")
                 response = stream.makefile("rb").read()
-        result = "ok" if b"gitVersion" in response else repr(response[:40])
+        result = "ok" if b"gitVersion" in response else "HTTP" + response[9:12].decode("latin-1")
     except OSError as error:
         result = type(error).__name__
     sys.stdout.write(f"{int(started * 1000)} {result}\n")

@@ -31,7 +31,8 @@ start_etcd() {
 # With the new allocator of service addresses, the start has a busy loop, which stops virtual time.
 start_api() {
   on "$1" "$LVS_LAB_KUBERNETES/kube-apiserver" --advertise-address "$(address "$1")" --etcd-servers http://127.0.0.1:2379 \
-    --tls-cert-file "$SCRATCH/certificate" --{tls-private-key,service-account-key,service-account-signing-key}-file="$SCRATCH/key" \
+    --tls-cert-file "$SCRATCH/certificate" --{tls-private-key,service-account-signing-key}-file="$SCRATCH/key" \
+    --service-account-key-file "$SCRATCH/certificate" \
     --service-account-issuer https://kubernetes.default.svc --service-cluster-ip-range 10.96.0.0/16 --authorization-mode Node,RBAC \
     --emulated-version 1.32 --feature-gates MultiCIDRServiceAllocator=false \
     --shutdown-delay-duration "$SHUTDOWN_DELAY" >>"$LVS_LAB_LOG/apiserver.$1.log" 2>&1 &
@@ -76,8 +77,11 @@ boot() {
   power-on "$1"
   is_agent || start_keepalived "$1"
   start_etcd "$1" && start_api "$1"
-  # The kubelet starts long before its API server is ready. An agent first needs a moment.
-  ! is_agent || wait_until 1 vip_on_lo "$1" || give_up "the agent of $1 does not start"
+  # The node's own calls work once its agent has heard the others, long before its API server is ready.
+  if is_agent; then
+    wait_until 5 eval "vip_on_lo $1 && on $1 curl -skf -m 0.2 -o /dev/null https://$VIP:6443/version"
+    expect_le own_calls_after_boot_ms "$WAITED" 1000
+  fi
   start_client "$1"
   await_api "$1"
 }
@@ -92,7 +96,8 @@ stop_client() { kill "${CLIENTS[$1]}" && wait "${CLIENTS[$1]}"; }
 restart() { stop_api "$1" && start_api "$1" && await_api "$1"; }
 crash() { kill -KILL "${API[$1]}" && sleep 3 && start_api "$1" && await_api "$1"; }
 reboot() { shut_down "$1" && stop_client "$1" && stop_api "$1" && power-off "$1" && sleep 3 && boot "$1"; }
-power_loss() { disown "${CLIENTS[$1]}" && power-off "$1" && sleep 6 && boot "$1"; }
+# No machine boots within 7 s. One that is back by then counts as paused, and may be kept as a slow server.
+power_loss() { disown "${CLIENTS[$1]}" && power-off "$1" && sleep 10 && boot "$1"; }
 
 # choose active|standby: prints a node that holds the address, or one that does not. Among agents it
 # is the leader, whose loss is the worst.
@@ -111,14 +116,14 @@ choose() {
   echo "$node"
 }
 another_than() { printf '%s\n' "${NODES[@]}" | grep -m 1 -vx "$1"; }
-move_to() { on d1 lvs-agent switchover kubernetes --to "$1" --wait >&2; }
+move_to() { on d1 lvs-agent switchover kubernetes --to "$1" --wait >&2 && POLL=0.25 wait_until 10 holds "$1"; }
 
 # play EVENT:NODE
 play() {
   local event=${1%:*} node host begun failed last
   POLL=2 wait_until 90 is_settled || give_up "$SETUP does not settle before $1"
   node=$(choose "${1#*:}")
-  if [ "${1#*:}" = active ]; then holds "$node"; else not holds "$node"; fi || give_up "$node is not ${1#*:}"
+  if [ "${1#*:}" = active ]; then holds "$node"; else not holds "$node"; fi || give_up "$node is not ${1#*:}: $(holder | xargs)"
   [ "$event" != power_loss ] || lead_etcd "$node"
   rm -f "$SCRATCH"/requests.*
   for host in c "${NODES[@]}"; do start_client "$host"; done
