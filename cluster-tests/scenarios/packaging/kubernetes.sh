@@ -95,7 +95,8 @@ start_client() {
 stop_client() { kill "${CLIENTS[$1]}" && wait "${CLIENTS[$1]}"; }
 restart() { stop_api "$1" && start_api "$1" && await_api "$1"; }
 crash() { kill -KILL "${API[$1]}" && sleep 3 && start_api "$1" && await_api "$1"; }
-reboot() { shut_down "$1" && stop_client "$1" && stop_api "$1" && power-off "$1" && sleep 3 && boot "$1"; }
+# A node's own open calls end when it gives up the address, so its client stops first.
+reboot() { stop_client "$1" && shut_down "$1" && stop_api "$1" && power-off "$1" && sleep 3 && boot "$1"; }
 # No machine boots within 7 s. One that is back by then counts as paused, and may be kept as a slow server.
 power_loss() { disown "${CLIENTS[$1]}" && power-off "$1" && sleep 10 && boot "$1"; }
 
