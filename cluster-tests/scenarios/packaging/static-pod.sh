@@ -51,9 +51,10 @@ expect_eq "changes of holder" "$(value changes "$LINE")" 0
 expect "doctor passes" show_output within d1 lvs-agent doctor --vip-only
 
 echo "== the active node pauses"
-start watch watch-holders --every 20 --for 4
-pause_machines 2 d1 && collect watch
-expect_eq "changes of holder in a pause of 2 s" "$(value changes "$LINE")" 0
+# Its lease expires, and it takes the VIP again.
+mark && pause_machines 2 d1 && sleep 2
+expect "no other node takes the VIP in a pause of 2 s" not logged 'VIP acquired' d2 r1
+expect "the node has it afterwards" holds d1
 
 echo "== an API server that is not ready"
 respond d1 '500 Internal Server Error' '[-]etcd failed: reason withheld'
