@@ -51,7 +51,7 @@ for name in {4,6}.{100..103}; do
   expect_ge "$name.delayed_requests" "${SLOW[$name]}" 1
 done
 
-expect "the log names the server that left the pool" logged 'IPVS.* servers=.*/r1-v[46] weight 0' d1
+expect "the log names the server that left the pool" logged 'servers=".*/r1-v[46] weight 0' d1
 
 echo "== refusals that are not withheld"
 crash-web r1
