@@ -172,7 +172,7 @@ impl Forwarded {
             patient: vips(state, patient.iter()),
             serving: vips(state, serving.iter()),
             nat_servers: nat_servers.collect(),
-            local: vips(state, (&(standby & &self.served) - &crossing).iter()),
+            local: vips(state, (standby & &self.served).iter()),
             directors: if needs_directors { directors } else { BTreeSet::new() },
             crossing: vips(state, crossing.iter()),
         }
@@ -295,7 +295,7 @@ mod tests {
             [rules.local.len(), rules.crossing.len()]
         };
         assert_eq!(hidden(&web(), &none, &none), [1, 0]);
-        assert_eq!(hidden(&web(), &none, &web()), [0, 1]);
+        assert_eq!(hidden(&web(), &none, &web()), [1, 1], "its own calls stay local");
         assert_eq!(hidden(&none, &web(), &web()), [0, 1]);
         assert_eq!(hidden(&none, &none, &web()), [0, 0]);
     }

@@ -82,7 +82,7 @@ expect "r1's clients get other servers" test "$(sticky)" != "$servers"
 servers=$(sticky)
 show_output on d1 lvs-agent enable sticky/r1 marked/r1
 opened {10.0.0.100,10.0.0.102,10.0.0.103,[2001:db8::100],[2001:db8::102]}:80 {10.0.0.101,[2001:db8::101]}:7
-sleep 4.5
+resting 20004 && sleep 4.5
 
 echo "== A power loss"
 power-off "$first"
@@ -93,9 +93,10 @@ CLIENTS="203 207 205" sticky >/dev/null
 expect_eq "the persistent clients' servers" "$(sticky)" "$servers"
 
 echo "== Gaps"
-resting 20004 && sleep 1
+mark
 power-on "$first" && prepare "$first"
-expect "a returning director copies an idle connection" wait_until 20 knows_port "$first" 20004
+expect "a returning director copies the table" wait_until 20 learned "$first"
+expect "with an idle connection" knows_port "$first" 20004
 worker() { agent-pids "$1" | awk '$1 == "worker" { print $2 }'; }
 mark
 kill -STOP "$(worker "$first")" && resting 20005

@@ -56,7 +56,7 @@ use crate::kernel::{
                 self, CtDaddr, CtDport, Daddr, Dport, EtherSaddr, L4Proto, LinkType, Mark,
                 RouteBack, Saddr, SaddrType, Sport, TcpFlags,
             },
-            ICMP, ICMPV6, LOCAL, RST, Rule, SYN, SetKey, Value, is_in,
+            ICMP, ICMPV6, LOCAL, RST, Rule, SYN, SetKey, Value, is_in, is_not_in,
         },
         table::{ChainHook, Dynamic, Element, Table, addresses, element_bytes, protocol},
     },
@@ -115,6 +115,7 @@ pub struct HandoverRules {
     pub local: BTreeSet<IpAddr>,
     /// Like `local`, but only for packets that another director has forwarded: through a tunnel, or
     /// from one of `directors`. During a move, clients send to both the old and the new holder.
+    /// For a VIP in both sets, `local` applies only to this machine's own calls.
     pub crossing: BTreeSet<IpAddr>,
     pub directors: BTreeSet<Mac>,
 }
@@ -313,7 +314,7 @@ impl Builder<'_> {
         let local = addresses(self.family, &self.rules.local);
         let crossing = addresses(self.family, &self.rules.crossing);
         let mut hidden = Vec::new();
-        for vip in local.iter().chain(&crossing) {
+        for vip in &addresses(self.family, self.rules.local.union(&self.rules.crossing)) {
             let mut flipped = element_bytes(vip);
             flipped[0] ^= ADDRESS_FLIP;
             hidden.push(vec![Value::Bytes(flipped)]);
@@ -323,6 +324,9 @@ impl Builder<'_> {
         if !local.is_empty() {
             self.table.chain("hide-out", ChainHook::filter(NF_INET_LOCAL_OUT, -99), hide.clone());
             self.table.chain("show-out", ChainHook::filter(NF_INET_LOCAL_OUT, -97), show.clone());
+        }
+        if local.iter().any(|vip| crossing.contains(vip)) {
+            hide[0].insert(0, is_not_in(&[Daddr], "crossing"));
         }
         self.set("hidden", &[Daddr], hidden);
         self.set("local", &[Daddr], local);
