@@ -14,8 +14,9 @@ use crate::kernel::{
     nftables::{state::TableId, table::Table, tables::accept},
     sysctls::settings::{
         ANYCAST, ARP_SILENCE, Calls, IPVS_SYSCTLS, RESCHEDULING, Setting, configured,
-        connection_sync, expire_templates, forwarding::nat_forwarding, promote_secondaries,
-        virtual_mac_parent,
+        connection_sync, expire_templates,
+        forwarding::{LATE_SOCKET_LOOKUP, nat_forwarding},
+        promote_secondaries, virtual_mac_parent,
     },
 };
 use lvs_base::clock::BootInstant;
@@ -338,6 +339,9 @@ fn plan_service(
         translated.map(|address| Family::from_address(&address)).collect();
     let mut settings =
         if families.is_empty() { Vec::new() } else { nat_forwarding(&families, &interfaces) };
+    if !families.is_empty() && input.observed.settings.contains_key(&*LATE_SOCKET_LOOKUP.name) {
+        settings.push(LATE_SOCKET_LOOKUP.clone());
+    }
     let expires =
         decisions.iter().filter_map(|decision| Some(decision.drain.as_ref()?.deadline())).min();
     let moves_sticky_clients =

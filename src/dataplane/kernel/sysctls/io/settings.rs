@@ -20,11 +20,12 @@ use crate::kernel::{
         NOT_TAKEN, OwnTunnel, REFUSED_CALLS, RESCHEDULING, SYNC_DAEMONS, TAKEN, UP,
         arp_ignore_name,
         director::{VRF_NETWORKS, VRF_TABLES},
-        forwarding::{FORWARDING, loose_rp_filter},
+        forwarding::{FORWARDING, LATE_SOCKET_LOOKUP, loose_rp_filter},
         is_equivalent,
     },
 };
 use lvs_model::ipvs::TIMEOUTS;
+use rustix::fs::{Access, access};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -167,6 +168,10 @@ impl Settings {
     ) -> Result<BTreeMap<String, String>, DataPlaneError> {
         let fixed = ARP_SILENCE.iter().chain(&RESCHEDULING).map(|setting| setting.name.to_string());
         let fixed = fixed.chain([ALL_RP_FILTER, LOCAL_PORTS].map(str::to_owned));
+        // Clients do without this one, so a container with read-only sysctls does too.
+        let optional = &*LATE_SOCKET_LOOKUP.name;
+        let is_writable = access(self.directory.join(optional), Access::WRITE_OK).is_ok();
+        let fixed = fixed.chain(is_writable.then(|| optional.to_owned()));
         let mut present = self.ipvs_values()?;
         let watched = self.watched.iter().flatten().filter(|name| present.contains_key(*name));
         let names: BTreeSet<String> = fixed.chain(watched.chain(held.keys()).cloned()).collect();

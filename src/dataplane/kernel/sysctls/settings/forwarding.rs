@@ -1,12 +1,17 @@
 //! The sysctls that let a director forward translated responses, and a server accept clients. Pure.
 
-use super::Setting;
+use super::{AlsoAccepts, Setting};
 use crate::kernel::Family;
 use std::collections::BTreeSet;
 
 /// The switches for forwarding. The kernel rewrites other sysctls when one of them is written.
 pub const FORWARDING: [(Family, &str); 2] =
     [(Family::V4, "net/ipv4/ip_forward"), (Family::V6, "net/ipv6/conf/all/forwarding")];
+
+/// The kernel otherwise looks up a packet's socket before IPVS has translated it. The response to a
+/// director's own call then goes to a health probe in TIME_WAIT that had the same port.
+pub static LATE_SOCKET_LOOKUP: Setting =
+    Setting::new("net/ipv4/tcp_early_demux", "0", AlsoAccepts::Nothing);
 
 /// A NAT director forwards responses. It must not redirect servers on `interfaces` to a shorter
 /// path, which would bypass the translation.
