@@ -48,7 +48,7 @@ prints '.connections == []' "$active" ipvs list --conn -t "$VIP:81"
 prints '[.nodes[].node] == ["d1", "d2"]' r1 ipvs list --conn --all
 end probe long
 prints '.timeouts.tcp > 0' d1 ipvs list --timeouts
-prints '.node == "d2" and .daemons == []' d1 ipvs list --daemon --node d2
+prints '.node == "d2" and [.daemons[].interface] == ["lo", "lo"]' d1 ipvs list --daemon --node d2
 prints '.text | startswith("-A -t")' d1 ipvs save
 prints '.valid and .servers == 3' c plan --offline "$LVS_LAB_CLUSTER"
 prints '.kind == "agent" and .node == "d1"' d1 validate

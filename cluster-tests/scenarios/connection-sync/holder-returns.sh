@@ -18,7 +18,7 @@ for host in c d1 d2 r1; do add_v6_address $host; done
 for host in d1 d2; do set_roles $host 'director", "real-server' && own_web $host; done
 { dual_group web 100 && dual_group own 101 && dual_group vrrp 102 vrrp && dual_group own-vrrp 103 vrrp; } >"$SCRATCH/groups.toml"
 form-cluster "$SCRATCH/groups.toml" || give_up "no cluster"
-{ cat "$SCRATCH/groups.toml" && service web r1 && service own d1 d2 && service vrrp r1 && service own-vrrp d1 d2; } |
+{ echo 'ipvs.sync = false' && cat "$SCRATCH/groups.toml" && service web r1 && service own d1 d2 && service vrrp r1 && service own-vrrp d1 d2; } |
   show_output on d1 lvs-agent apply - || give_up "the services are refused"
 
 TARGETS=(10.0.0.10{0..3}:80 "[2001:db8::10"{0..3}"]:80")

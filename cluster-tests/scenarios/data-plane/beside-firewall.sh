@@ -36,7 +36,8 @@ has_six() { on "$active" nft list set ip6 lvs-agent-nd guarded 2>/dev/null | gre
 traffic 60
 sleep 1
 quiet "at rest" 5
-own_tables() { on "$active" nft list tables | grep lvs-agent | sort; }
+# Sync turns itself off behind this firewall.
+own_tables() { on "$active" nft list tables | grep lvs-agent | grep -v agent-sync | sort; }
 TABLES=$(own_tables)
 
 # Every hook drops by default, early, and nothing is allowed on lo.

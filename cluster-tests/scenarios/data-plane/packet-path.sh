@@ -36,7 +36,7 @@ request() {
 passed() {
   on "$1" nft -j list chains | jq -r '.nftables[].chain | select(.hook) | "\(.family) \(.table) \(.name)"' | grep lvs-agent |
     while read -r chain; do ! grep -qF " $chain " "$SCRATCH/trace.$1" || echo "$chain"; done |
-    sed -E 's/^[^ ]* lvs-agent-?([a-z]*)[^ ]* /\1:/; s/^://' | sort | xargs
+    sed -E 's/^[^ ]* lvs-agent-?([a-z]*)[^ ]* +/\1:/; s/^://' | sort | xargs
 }
 # steady WHEN IPV4_CHAINS IPV6_CHAINS SERVER_CHAINS
 steady() {
@@ -58,12 +58,12 @@ has_no_bypass() { held && ! on "$(holder)" nft list tables | grep -q lvs-agent-p
 rules dr >"$SCRATCH/dr.toml"
 nat_applied "$SCRATCH/dr.toml" || give_up "DR is not applied"
 expect "the holder has no chains for probes" wait_until 15 has_no_bypass
-steady DR "fence local:relay local:requests" "fence local:requests nd:fence" refusals:replies
+steady DR "fence local:relay local:requests sync:forged" "fence local:requests nd:fence" refusals:replies
 
 former=$(holder)
 rules nat >"$SCRATCH/nat.toml"
 nat_applied "$SCRATCH/nat.toml" || give_up "NAT is not applied"
 expect "the VIP moves" show_output on d1 lvs-agent switchover web --wait
 expect "the new holder removes the chains for its probes" wait_until 15 has_no_bypass
-steady NAT fence "fence nd:fence" "refusals:replies reply:postrouting reply:prerouting reply:responses reply:unmark-output"
+steady NAT "fence sync:forged" "fence nd:fence" "refusals:replies reply:postrouting reply:prerouting reply:responses reply:unmark-output"
 expect_eq "hooks of the former holder's fence" "$(for table in 'ip lvs-agent' 'ip6 lvs-agent' 'ip6 lvs-agent-nd'; do on "$former" nft list table "$table"; done | grep -c hook)" 0

@@ -10,12 +10,12 @@ ip -n office addr add 192.168.9.2/24 dev eth0 && ip -n office link set eth0 up &
 on c sysctl -qw net.ipv4.ip_forward=1
 on c nft 'table ip gateway { chain out { type nat hook postrouting priority srcnat; ip saddr 192.168.9.0/24 masquerade; }; }'
 
-{ cat "$LVS_LAB_CLUSTER" && echo '[ipvs.sync]'; } >"$SCRATCH/cluster.toml"
+{ cat "$LVS_LAB_CLUSTER" && printf '[ipvs.sync]\nid = 1\n'; } >"$SCRATCH/cluster.toml"
 show_output on d1 lvs-agent apply --wait "$SCRATCH/cluster.toml" && wait_until 20 serves || give_up "the cluster does not serve"
 first=$(holder) && second=$(other "$first")
 open_on() { on "$1" ipvsadm -Lnc | grep -c 'ESTABLISHED *10.0.0.10:'; }
 has_open() { [ "$(open_on "$1")" = "$2" ]; }
-drains() { show_output on "$second" lvs-agent drain r1 r2 r3 --wait --timeout 6s; }
+drains() { show_output on "$second" lvs-agent drain r1 r2 r3 --yes --wait --timeout 6s; }
 
 # It opens six connections. At SIGUSR1 it uses each once more, closes them, and prints how many worked.
 cat >"$SCRATCH/client.py" <<'PY'
