@@ -65,6 +65,8 @@ fn cluster_defaults_are_the_parsers() {
         ),
         "[[service.server]]" => each(&service, &[SERVER]),
         "[service.sorry_server]" => vec![format!("{service}{header}\naddress = '10.0.0.9'")],
+        // Any key selects multicast.
+        "[ipvs.sync]" => vec![format!("{service}{header}\ninterface = 'eth1'")],
         _ => each(&service, &[header]),
     };
     assert_defaults(schema::cluster_sections(), |text| cluster::parse("cluster.toml", text), files);

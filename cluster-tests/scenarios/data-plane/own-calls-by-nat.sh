@@ -6,7 +6,7 @@
 
 group "$VIP" >"$SCRATCH/cluster.toml"
 form-cluster "$SCRATCH/cluster.toml" || give_up "no cluster"
-both on sysctl -qw net.ipv4.ip_local_port_range="40000 40299"
+both on sysctl -qw net.ipv4.ip_local_port_range="20000 20299"
 applied nat < <(
   group "$VIP" && service http "addresses = [\"$VIP\"]" 'port = 80' 'forward = "nat"' 'check = { type = "tcp", interval = "250ms" }' && server r1
 )

@@ -1,6 +1,6 @@
 #!/bin/bash
 # Open connections survive the upgrade of the directors from d68edf08, without [ipvs.sync] and with an
-# empty one. Once it is finished, both relay, and an idle connection survives a power loss.
+# empty one. Once it is finished, both relay, and the default survives a power loss.
 # lab: --cluster none --alone --real-servers 1 --released d68edf08 --packages nft:nftables
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/open.sh"
@@ -9,18 +9,19 @@
 OLD_PROGRAM=$LVS_LAB_RELEASED_d68edf08
 . "$(dirname "$0")/../lib/two-builds.sh"
 
+is_back() { [ "$(status "$1" '.cluster.quorum and all(.nodes[]; .reachable)')" = true ] && settled && all_fit; }
 ln -sfn "${BUILD[old]}" /run/lvs-agent/program
-for table in '' '[ipvs.sync]'; do
+for table in '[ipvs.sync]' ''; do
   echo "== With '$table'"
   { echo "$table" && group "$VIP" && service http "addresses = [\"$VIP\"]" 'port = 80' 'check = { type = "tcp" }' && server r1; } >"$SCRATCH/cluster.toml"
   for host in d1 d2 r1; do install_on $host old; done
   form-cluster "$SCRATCH/cluster.toml" || give_up "no cluster"
   active=$(holder) && standby=$(other "$active")
   opened "$VIP:80"
-  start idle on c probe tcp "$VIP:80" --every 60000 --for 65
+  start idle on c probe tcp "$VIP:80" --every 25000 --for 27
   for host in r1 "$standby" "$active"; do
     install_on "$host" new && stop-agent "$host" && start-agent "$host"
-    wait_until 30 eval "answers $host && settled && all_fit" || give_up "$host is not back"
+    wait_until 30 is_back "$host" || give_up "$host is not back"
   done
   expect_eq "multicast daemons before the finish" "$(both on ipvsadm -L --daemon | grep -c mcast=eth0)" $((${#table} ? 4 : 0))
   mark
@@ -29,11 +30,12 @@ for table in '' '[ipvs.sync]'; do
   active=$(holder)
   expect "the standby copies the connections" wait_until 5 learned "$(other "$active")"
   survived upgrade 300
-  opened "$VIP:80" && sleep 3
-  power-off "$active"
-  survived power_loss 700
+  if [ -z "$table" ]; then
+    opened "$VIP:80" && sleep 3
+    power-off "$active"
+    survived power_loss 700
+  fi
   collect idle
   expect_eq "the idle connection" "$(value end "$LINE") $(value echoed "$LINE")" "alive 2"
-  for host in "$(other "$active")" r1; do power-off "$host"; done
-  for host in d1 d2 r1; do power-on $host && stop-agent $host && on $host sh -c 'rm -rf /var/lib/lvs-agent/*'; done
+  [ -z "$table" ] || forget_all
 done

@@ -107,7 +107,6 @@ impl Model {
                     self.were_standbys.remove(&last);
                     self.stale.extend(self.were_standbys.contains(&served).then_some(last));
                 }
-                self.beside = [0; 3];
             }
             (Some(_), _) => {}
         }

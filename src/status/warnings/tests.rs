@@ -68,7 +68,7 @@ fn unknown_directors_in_prefer_or_only_warn() {
 fn director_without_sync_interface_warns() {
     let (state, mut view) = healthy();
     let mut rules = web();
-    rules.ipvs.sync = Some(ConnectionSync::default());
+    rules.ipvs.sync = Some(ConnectionSync::default().with_keys());
     assert_eq!(messages(&rules, &state, &view), [""; 0]);
     for node in ["d2", "r1"] {
         network(&mut view, node).off_network = true;

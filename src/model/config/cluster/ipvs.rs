@@ -28,7 +28,8 @@ pub(super) fn read(
 ) -> IpvsSettings {
     let all = values(&mut table, "[ipvs.sysctl]", problems);
     let nodes = table.table("node", "[ipvs.node]", problems);
-    let (sync, no_sync) = if matches!(table.peek("sync"), Some(DeValue::Boolean(_))) {
+    let is_switch = |value: &DeValue<'_>| !matches!(value, DeValue::Table(_) | DeValue::Array(_));
+    let (sync, no_sync) = if table.peek("sync").is_some_and(is_switch) {
         (None, table.optional("sync", boolean, problems).is_some_and(|is_on| !is_on.value))
     } else {
         let sync = table.table("sync", "[ipvs.sync]", problems);
