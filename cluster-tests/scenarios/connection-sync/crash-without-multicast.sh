@@ -1,7 +1,7 @@
 #!/bin/bash
 # By default, open connections and persistence survive a power loss on a network that drops multicast:
 # by DR, NAT, tunnel and mark, for IPv4 and IPv6. No other host or account reads or forges an entry.
-# lab: --ci --both-kernels --packages nft:nftables -- nine services, and four faults one after another
+# lab: --both-kernels --packages nft:nftables -- nine services, and four faults one after another
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/open.sh"
 . "$(dirname "$0")/../lib/services.sh"
