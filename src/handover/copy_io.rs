@@ -242,7 +242,7 @@ impl Handovers {
             Handover::Unused => Err("unknown request".to_owned()),
             Handover::List { groups, extent } => {
                 let mut list = self.own_table(&groups, extent).await?;
-                if extent == Extent::Final {
+                if extent.is_final() {
                     // These connections may come back with the next failover.
                     list = self.remember(list).await;
                 }
@@ -269,7 +269,7 @@ impl Handovers {
     }
 
     fn note_listed(&self, groups: &GroupNames, extent: Extent) {
-        if extent == Extent::Final {
+        if extent.is_final() {
             self.transits.send_modify(|transits| {
                 transits.collected(groups);
                 // Only a director that has taken the groups asks for this.
@@ -323,15 +323,16 @@ impl Handovers {
     ) -> Result<(ImportResult, Completeness), String> {
         let taken_at = BootClock.now();
         let state = self.state();
+        let last = if self.is_relayed(groups) { Extent::FinalAfterRelay } else { Extent::Final };
         let copies: &[(Extent, Duration)] =
             if groups.iter().any(|group| state.rules.mode_of(group).uses_bgp()) {
                 &[
                     (Extent::Quick, Duration::ZERO),
                     (Extent::Quick, FORWARDING_TAIL),
-                    (Extent::Final, ROUTING_TAIL),
+                    (last, ROUTING_TAIL),
                 ]
             } else {
-                &[(Extent::Quick, Duration::ZERO), (Extent::Final, FORWARDING_TAIL)]
+                &[(Extent::Quick, Duration::ZERO), (last, FORWARDING_TAIL)]
             };
         let mut before = self.active_before.lock().await.take(&table_addresses(&state, groups));
         let waiting = self.relay.take_waiting(groups);
@@ -350,7 +351,7 @@ impl Handovers {
         for &(extent, delay) in copies {
             sleep_until(answered_at + delay).await;
             let list = self.table(from, groups, extent).await?;
-            let may_end = if extent == Extent::Final { take(&mut before) } else { Vec::new() };
+            let may_end = if extent.is_final() { take(&mut before) } else { Vec::new() };
             let (closed, list) = blocking(move || (list.ended(may_end), list)).await;
             self.wait_for_services(groups).await;
             let deadline = BootClock.now() + receiver_timeout(extent);

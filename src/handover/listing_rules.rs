@@ -12,11 +12,12 @@ const FINAL_LISTING_TIMEOUT: Duration = Duration::from_secs(5);
 /// A move interrupts a resync, so it never waits for this.
 const RESYNC_IMPORT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The time for which the sender lists its table. Only with multicast does it know that the receiver
-/// has sync.
+/// The time for which the sender lists its table. With the relay, only the receiver knows whether
+/// sync has reached it.
 pub const fn sender_timeout(extent: Extent, is_multicast: bool) -> Duration {
     match extent {
         Extent::Quick => QUICK_LISTING_TIMEOUT,
+        Extent::FinalAfterRelay => FINAL_LISTING_TIMEOUT,
         Extent::Final if is_multicast => FINAL_LISTING_TIMEOUT,
         Extent::Final | Extent::Whole => FULL_LISTING_TIMEOUT,
     }
@@ -26,7 +27,7 @@ pub const fn sender_timeout(extent: Extent, is_multicast: bool) -> Duration {
 pub const fn receiver_timeout(extent: Extent) -> Duration {
     match extent {
         Extent::Quick => QUICK_LISTING_TIMEOUT,
-        Extent::Final => FINAL_LISTING_TIMEOUT,
+        Extent::Final | Extent::FinalAfterRelay => FINAL_LISTING_TIMEOUT,
         Extent::Whole => RESYNC_IMPORT_TIMEOUT,
     }
 }

@@ -38,6 +38,14 @@ pub enum Extent {
     Whole,
     /// The same, after the move. The former holder may stop once it has answered.
     Final,
+    /// The same for a director that the relay has kept up to date, which needs less.
+    FinalAfterRelay,
+}
+
+impl Extent {
+    pub const fn is_final(self) -> bool {
+        matches!(self, Self::Final | Self::FinalAfterRelay)
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
