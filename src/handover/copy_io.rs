@@ -3,7 +3,7 @@
 use super::{
     ended::ActiveBefore,
     gaps::Gaps,
-    groups::{Forwarded, retain_movable, services_of, table_address, table_addresses},
+    groups::{Forwarded, Movable, services_of, table_address, table_addresses},
     listing_rules::{
         FULL_LISTING_TIMEOUT, QUICK_LISTING_TIMEOUT, receiver_timeout, sender_timeout,
     },
@@ -244,7 +244,7 @@ impl Handovers {
                 let mut list = self.own_table(&groups, extent).await?;
                 if extent.is_final() {
                     // These connections may come back with the next failover.
-                    list = self.remember(list).await;
+                    list = self.relay.remember(&self.state(), list).await;
                 }
                 let packed = pack(list.entries).await;
                 self.note_listed(&groups, extent);
@@ -335,7 +335,7 @@ impl Handovers {
                 &[(Extent::Quick, Duration::ZERO), (last, FORWARDING_TAIL)]
             };
         let mut before = self.active_before.lock().await.take(&table_addresses(&state, groups));
-        let waiting = self.relay.take_waiting(groups);
+        let waiting = self.relay.take_waiting(&state, groups);
         // After an announced move, the copy has brought newer entries.
         if before.is_empty() && !waiting.is_empty() {
             before.extend(waiting.iter().filter(|entry| entry.is_active).cloned());
@@ -427,7 +427,8 @@ impl Handovers {
         from: &NodeName,
         groups: &GroupNames,
     ) -> Result<ImportResult, String> {
-        let list = self.remember(self.table(from, groups, Extent::Whole).await?).await;
+        let list = self.table(from, groups, Extent::Whole).await?;
+        let list = self.relay.remember(&self.state(), list).await;
         let listed = list.entries.len();
         let for_kernel = groups - &self.relay.relayed(&self.state()).served;
         let list = self.movable(&for_kernel, list).await;
@@ -437,16 +438,6 @@ impl Handovers {
         };
         let imported = self.imports.when_idle(attempt).await?;
         Ok(ImportResult { known: listed - imported.missing - imported.unconfirmed, ..imported })
-    }
-
-    async fn remember(&self, list: ConnectionList) -> ConnectionList {
-        let relay = self.relay.clone();
-        let state = self.state();
-        blocking(move || {
-            relay.remember(&state, &list.entries);
-            list
-        })
-        .await
     }
 
     async fn ping(&self, node: &NodeName) -> Result<HandoverAnswer, String> {
@@ -470,12 +461,9 @@ impl Handovers {
 
     /// Keeps the connections of these groups that can survive a move.
     async fn movable(&self, groups: &GroupNames, mut list: ConnectionList) -> ConnectionList {
-        let state = self.state();
-        let groups = groups.clone();
+        let movable = Movable::new(&self.state(), groups);
         blocking(move || {
-            let addresses = table_addresses(&state, &groups);
-            list.entries.retain(|connection| addresses.contains(&connection.ends[1].ip()));
-            retain_movable(&state, &groups, &mut list.entries);
+            list.entries.retain(|entry| movable.group_of(entry.ends[1].ip(), entry).is_some());
             list
         })
         .await
@@ -528,9 +516,7 @@ impl Handovers {
 
     /// Whether the relay has kept this kernel's entries of these groups up to date.
     fn is_relayed(&self, groups: &GroupNames) -> bool {
-        self.relay.delivers(groups)
-            && !self.gaps.borrow().has_any(groups)
-            && self.progress.borrow().awaited.is_disjoint(groups)
+        self.relay.delivers(groups) && !self.gaps.borrow().has_any(groups)
     }
 
     /// Sync has started for these groups, so their older connections need a copy. This director

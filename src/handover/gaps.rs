@@ -14,14 +14,9 @@ pub struct Gaps {
     started: GroupNames,
     /// Some of their messages were lost.
     lost: GroupNames,
+    /// Their copy runs, until the next call of [`Self::take_due`].
+    copying: GroupNames,
     next_after_loss: BootInstant,
-}
-
-/// A copy that is due.
-#[derive(PartialEq, Eq, Debug)]
-pub struct Resync {
-    pub groups: GroupNames,
-    pub is_after_loss: bool,
 }
 
 impl Gaps {
@@ -38,7 +33,7 @@ impl Gaps {
     }
 
     pub fn has_any(&self, groups: &GroupNames) -> bool {
-        !self.started.is_disjoint(groups) || !self.lost.is_disjoint(groups)
+        [&self.started, &self.lost, &self.copying].iter().any(|gap| !gap.is_disjoint(groups))
     }
 
     /// Forgets the other groups.
@@ -47,25 +42,21 @@ impl Gaps {
         self.lost.retain(&needs_copy);
     }
 
-    /// A group waits until there is a director to copy it from.
+    /// Returns the groups to copy now, and whether that is for a loss alone. A group waits until
+    /// there is a director to copy it from.
     pub fn take_due(
         &mut self,
         has_source: impl Fn(&VipName) -> bool,
         now: BootInstant,
-    ) -> Option<Resync> {
-        let groups: GroupNames = self.started.extract_if(.., &has_source).collect();
-        if !groups.is_empty() {
-            self.lost.retain(|group| !groups.contains(group));
-            return Some(Resync { groups, is_after_loss: false });
+    ) -> Option<(GroupNames, bool)> {
+        self.copying = self.started.extract_if(.., &has_source).collect();
+        let is_after_loss = self.copying.is_empty();
+        if is_after_loss && now >= self.next_after_loss && self.lost.iter().any(&has_source) {
+            self.next_after_loss = now + PAUSE_AFTER_LOSS;
+            self.copying = self.lost.extract_if(.., &has_source).collect();
         }
-        if now < self.next_after_loss || !self.lost.iter().any(&has_source) {
-            return None;
-        }
-        self.next_after_loss = now + PAUSE_AFTER_LOSS;
-        Some(Resync {
-            groups: self.lost.extract_if(.., &has_source).collect(),
-            is_after_loss: true,
-        })
+        self.lost = &self.lost - &self.copying;
+        (!self.copying.is_empty()).then(|| (self.copying.clone(), is_after_loss))
     }
 
     /// The copy after a loss found no connections, so it does not count.
@@ -105,6 +96,16 @@ mod tests {
     }
 
     #[test]
+    fn gap_lasts_until_its_copy_has_ended() {
+        let mut gaps = Gaps::default();
+        gaps.note_loss(web());
+        assert_eq!(gaps.take_due(|_| true, at(1)), Some((web(), true)));
+        assert!(gaps.has_any(&web()));
+        assert_eq!(gaps.take_due(|_| true, at(2)), None);
+        assert!(!gaps.has_any(&web()));
+    }
+
+    #[test]
     fn start_is_copied_at_once_and_covers_a_loss() {
         let mut gaps = Gaps::default();
         gaps.note_loss(web());
@@ -113,7 +114,7 @@ mod tests {
         gaps.note_start(web());
         assert_eq!(gaps.take_due(|_| false, at(2)), None);
         let due = gaps.take_due(|_| true, at(3));
-        assert_eq!(due, Some(Resync { groups: web(), is_after_loss: false }));
+        assert_eq!(due, Some((web(), false)));
         assert_eq!(gaps.take_due(|_| true, at(700)), None);
     }
 }

@@ -187,18 +187,30 @@ fn unhashed(state: &ClusterState, groups: &GroupNames) -> BTreeSet<SocketAddr> {
         .collect()
 }
 
-/// Removes connections through `source_nat`. They cannot survive, and a prompt reset serves the
-/// client best. Templates stay.
-pub fn retain_movable(
-    state: &ClusterState,
-    groups: &GroupNames,
-    connections: &mut Vec<SyncedConnection>,
-) {
-    let bound = source_nat_paths(state, groups);
-    connections.retain(|connection| {
-        connection.is_template()
-            || !bound.contains(&(connection.protocol, connection.ends[1], connection.ends[2].ip()))
-    });
+/// Tells which entries of some groups can survive a move. Connections through `source_nat` cannot,
+/// and a prompt reset serves their clients best. Templates can.
+#[derive(Debug, Default)]
+pub struct Movable {
+    by_address: BTreeMap<IpAddr, VipName>,
+    source_nat: BTreeSet<(Protocol, SocketAddr, IpAddr)>,
+}
+
+impl Movable {
+    pub fn new(state: &ClusterState, groups: &GroupNames) -> Self {
+        let mut by_address = BTreeMap::new();
+        for group in groups {
+            let addresses = table_addresses(state, &[group.clone()].into());
+            by_address.extend(addresses.into_iter().map(|address| (address, group.clone())));
+        }
+        Self { by_address, source_nat: source_nat_paths(state, groups) }
+    }
+
+    /// The group of an entry that can move. `address` is its service's [`table_address`].
+    pub fn group_of(&self, address: IpAddr, entry: &SyncedConnection) -> Option<&VipName> {
+        let path = (entry.protocol, entry.ends[1], entry.ends[2].ip());
+        let can_move = entry.is_template() || !self.source_nat.contains(&path);
+        self.by_address.get(&address).filter(|_| can_move)
+    }
 }
 
 /// Where clients reach a service. A mark may stand for any port.
@@ -345,7 +357,8 @@ mod tests {
                 }
             });
         let mut connections = vec![plain.clone(), bound, template.clone()];
-        retain_movable(&state, &web(), &mut connections);
+        let movable = Movable::new(&state, &web());
+        connections.retain(|connection| movable.group_of(vip, connection).is_some());
         assert_eq!(connections, [plain, template]);
     }
 }

@@ -5,8 +5,11 @@ use super::{
     relayed::{OpenEntries, Relayed},
     transits::GroupNames,
 };
-use lvs_base::clock::{BootClock, Clock};
-use lvs_dataplane::kernel::{SyncEntry, SyncedConnection, io::RelayDaemons};
+use lvs_base::{
+    clock::{BootClock, Clock},
+    tasks::blocking,
+};
+use lvs_dataplane::kernel::{ConnectionList, SyncEntry, SyncedConnection, io::RelayDaemons};
 use lvs_model::{GroupMode, NodeName, Protocol, state::ClusterState};
 use std::{
     io,
@@ -31,11 +34,8 @@ struct Shared {
     /// `None` while the relay does not run.
     daemons: Option<Arc<RelayDaemons>>,
     relayed: Cached<Relayed>,
-    /// The connections of served groups, until this director takes one over.
-    waiting: OpenEntries,
-    /// The persistence templates that the kernel has got.
-    templates: OpenEntries,
-    /// The entries of those whose client has another server now.
+    open: OpenEntries,
+    /// The entries of templates whose client has another server now.
     moved: Vec<u8>,
     /// The groups whose entries have reached this kernel.
     heard: GroupNames,
@@ -69,41 +69,36 @@ impl Relay {
     pub async fn receive(&self, state: &Arc<ClusterState>, entries: &[u8]) -> io::Result<()> {
         let relayed = self.relayed(state);
         let mut for_kernel = Vec::with_capacity(entries.len());
-        let daemons = {
-            let now = BootClock.now();
+        let Some(daemons) = self.shared().daemons.clone() else { return Ok(()) };
+        let now = BootClock.now();
+        for entry in SyncEntry::all(entries) {
+            let connection = entry.connection();
+            let address = entry.table_address();
+            let Some(group) = relayed.movable.group_of(address, &connection) else { continue };
+            let is_udp_flow = connection.protocol == Protocol::Udp && !connection.is_template();
             let mut shared = self.shared();
-            for entry in SyncEntry::all(entries) {
-                let Some(group) = relayed.group_of(entry) else { continue };
-                let connection = entry.connection();
-                if relayed.served.contains(group) {
-                    if !entry.has_options() {
-                        shared.waiting.update(group, connection, now);
-                    }
-                    continue;
-                }
-                // A UDP flow is never active, but changes its server when that leaves the pool.
-                if connection.protocol == Protocol::Udp && !connection.is_template() {
-                    for_kernel.extend(entry.activated());
-                }
-                for_kernel.extend_from_slice(entry.bytes());
-                shared.heard.insert(group.clone());
-                // With anycast, each director chooses a client's server by itself.
-                if connection.is_template()
-                    && !entry.has_options()
-                    && shared.templates.update(group, connection, now)
-                    && state.rules.mode_of(group) != GroupMode::Anycast
-                    && shared.moved.len() < MAX_MOVED_BYTES
-                {
-                    shared.moved.extend_from_slice(entry.bytes());
-                    self.has_moved.notify_one();
-                }
+            let has_moved = !entry.has_options()
+                && relayed.keeps(group, &connection)
+                && shared.open.update(group, connection, now);
+            if relayed.served.contains(group) {
+                continue;
             }
-            shared.daemons.clone()
-        };
-        match daemons {
-            Some(daemons) if !for_kernel.is_empty() => daemons.write(&for_kernel).await,
-            Some(_) | None => Ok(()),
+            // A UDP flow is never active, but changes its server when that leaves the pool.
+            if is_udp_flow {
+                for_kernel.extend(entry.activated());
+            }
+            for_kernel.extend_from_slice(entry.bytes());
+            shared.heard.insert(group.clone());
+            // With anycast, each director chooses a client's server by itself.
+            if has_moved
+                && state.rules.mode_of(group) != GroupMode::Anycast
+                && shared.moved.len() < MAX_MOVED_BYTES
+            {
+                shared.moved.extend_from_slice(entry.bytes());
+                self.has_moved.notify_one();
+            }
         }
+        daemons.write(&for_kernel).await
     }
 
     /// Waits for templates that need to be replaced in the kernel. Cancel-safe.
@@ -113,28 +108,37 @@ impl Relay {
     }
 
     /// Remembers the listed templates, and the connections that have to wait for a takeover.
-    pub fn remember(&self, state: &Arc<ClusterState>, connections: &[SyncedConnection]) {
+    pub async fn remember(
+        &self,
+        state: &Arc<ClusterState>,
+        list: ConnectionList,
+    ) -> ConnectionList {
+        let relay = self.clone();
         let relayed = self.relayed(state);
-        let now = BootClock.now();
-        for connection in connections {
-            let Some(group) = relayed.group_of_listed(connection) else { continue };
-            if relayed.served.contains(group) {
-                self.shared().waiting.update(group, connection.clone(), now);
-            } else if connection.is_template() {
-                self.shared().templates.update(group, connection.clone(), now);
+        blocking(move || {
+            let now = BootClock.now();
+            for entry in &list.entries {
+                let group = relayed.movable.group_of(entry.ends[1].ip(), entry);
+                if let Some(group) = group.filter(|group| relayed.keeps(group, entry)) {
+                    relay.shared().open.update(group, entry.clone(), now);
+                }
             }
-        }
+            list
+        })
+        .await
     }
 
-    pub fn take_waiting(&self, groups: &GroupNames) -> Vec<SyncedConnection> {
-        self.shared().waiting.take(groups, BootClock.now())
+    pub fn take_waiting(
+        &self,
+        state: &Arc<ClusterState>,
+        groups: &GroupNames,
+    ) -> Vec<SyncedConnection> {
+        let served = groups & &self.relayed(state).served;
+        self.shared().open.take(&served, BootClock.now())
     }
 
-    pub fn prune(&self, state: &Arc<ClusterState>) {
-        let relayed = self.relayed(state);
-        let mut shared = self.shared();
-        shared.waiting.prune(&relayed.served, BootClock.now());
-        shared.templates.prune(&relayed.groups, BootClock.now());
+    pub fn prune(&self, relayed: &Relayed) {
+        self.shared().open.prune(relayed, BootClock.now());
     }
 
     fn shared(&self) -> MutexGuard<'_, Shared> {

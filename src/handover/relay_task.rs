@@ -16,10 +16,10 @@ use lvs_dataplane::{
     reconcile::RelayPlan,
 };
 use lvs_diagnostics::ConditionBoard;
-use lvs_model::{Code, Fault, NodeName, Subject, VipName, state::ClusterState};
+use lvs_model::{Code, Fault, NodeName, Subject, state::ClusterState};
 use std::{sync::Arc, time::Duration};
 use tokio::{
-    sync::broadcast::{self, error::TryRecvError},
+    sync::broadcast,
     task::{JoinSet, yield_now},
     time::sleep,
 };
@@ -41,26 +41,19 @@ type Chunk = Option<Arc<[u8]>>;
 
 /// Runs until `shutdown`.
 pub async fn run(handovers: Handovers, conditions: ConditionBoard, shutdown: CancellationToken) {
-    // A killed worker leaves its daemons behind.
-    stop_daemons().await;
-    // Cancel-safe: the daemons are stopped below.
-    shutdown.run_until_cancelled(follow_plan(&handovers, &conditions)).await;
-    stop_daemons().await;
-    handovers.relay.reset(None);
-}
-
-async fn follow_plan(handovers: &Handovers, conditions: &ConditionBoard) {
     let mut report = handovers.report.clone();
-    loop {
+    // A killed worker leaves its daemons behind.
+    stop(&handovers).await;
+    while !shutdown.is_cancelled() {
         let plan = report.borrow().relay.clone();
-        // Both arms are cancel-safe.
+        // All arms are cancel-safe.
         tokio::select! {
+            () = shutdown.cancelled() => {}
             true = async { report.wait_for(|report| report.relay != plan).await.is_ok() } => {}
-            () = carry_out(&plan, handovers, conditions) => {}
+            () = carry_out(&plan, &handovers, &conditions) => {}
         }
         if plan == RelayPlan::Wanted {
-            stop_daemons().await;
-            handovers.relay.reset(None);
+            stop(&handovers).await;
         }
     }
 }
@@ -108,11 +101,9 @@ async fn relay(handovers: &Handovers, conditions: &ConditionBoard) {
                 RelayError::Unprotected(_) => "use Linux 5.12 or later with nf_tables",
                 RelayError::ReadOnly => "set the sysctls of connection sync on the host",
                 RelayError::Blocked => "let the firewall accept all traffic on lo",
-                RelayError::Daemon(_) | RelayError::Socket(_) => {
-                    stop_daemons().await;
-                    "look for the cause in the kernel's log"
-                }
+                RelayError::Daemon(_) | RelayError::Socket(_) => "read the kernel's log",
             };
+            stop(handovers).await;
             conditions.set("sync", Some(off(&with_sources(&error), remedy)));
             publish(false);
             return sleep(CHECK_INTERVAL).await;
@@ -123,13 +114,15 @@ async fn relay(handovers: &Handovers, conditions: &ConditionBoard) {
     handovers.note_start(handovers.relay.relayed(&handovers.state()).groups.clone());
     publish(true);
     let backlog = broadcast::Sender::new(BACKLOG_CHUNKS);
+    let replace_templates =
+        async { while daemons.replace(&handovers.relay.moved_templates().await).await.is_ok() {} };
     // Whichever ends first takes the others with it.
     tokio::select! {
         biased;
         () = run_senders(handovers, &backlog) => {}
         () = read(&daemons, &backlog) => sleep(CHECK_INTERVAL).await,
         () = check(handovers, &daemons, &backlog) => {}
-        () = replace_templates(handovers, &daemons) => {}
+        () = replace_templates => {}
     }
     tracing::info!("restarting the sync daemons");
 }
@@ -149,20 +142,16 @@ async fn check(handovers: &Handovers, daemons: &RelayDaemons, backlog: &broadcas
     loop {
         sleep(CHECK_INTERVAL).await;
         let Some([unread, unwritten]) = daemons.dropped().await else { return };
-        let state = handovers.state();
+        let relayed = handovers.relay.relayed(&handovers.state());
         if unread != known[0] {
             let _ = backlog.send(None);
         }
         if unwritten != known[1] {
-            handovers.note_loss(&handovers.relay.relayed(&state).groups);
+            handovers.note_loss(&relayed.groups);
         }
         known = [unread, unwritten];
-        handovers.relay.prune(&state);
+        handovers.relay.prune(&relayed);
     }
-}
-
-async fn replace_templates(handovers: &Handovers, daemons: &RelayDaemons) {
-    while daemons.replace(&handovers.relay.moved_templates().await).await.is_ok() {}
 }
 
 /// Keeps one sender running for each other director.
@@ -191,35 +180,30 @@ async fn send_to(
 ) {
     let mut view = handovers.view.clone();
     // Nobody has relayed what happened before this start.
-    let mut next = None;
+    let (mut entries, mut has_lost) = (Vec::new(), true);
     loop {
-        let (entries, has_lost) = batch(next, &mut backlog);
         while let Some(request) = request(&handovers, &entries, has_lost)
             && handovers.call(&director, &request, REQUEST_TIMEOUT).await.is_err()
         {
             sleep(RETRY_DELAY).await;
             let _ = view.wait_for(|view| view.is_live(&director)).await;
         }
-        next = match backlog.recv().await {
-            Ok(chunk) => chunk,
-            Err(broadcast::error::RecvError::Lagged(_)) => None,
-            Err(broadcast::error::RecvError::Closed) => return,
-        };
+        (entries, has_lost) = next_batch(&mut backlog).await;
     }
 }
 
-/// Joins `first` and the chunks that are ready. Also returns whether entries were lost.
-fn batch(first: Chunk, backlog: &mut broadcast::Receiver<Chunk>) -> (Vec<u8>, bool) {
-    let mut has_lost = first.is_none();
-    let mut entries = first.map_or_default(|chunk| chunk.to_vec());
-    while entries.len() < REQUEST_BYTES {
-        match backlog.try_recv() {
+/// Waits for a chunk, and joins all that are ready. Also returns whether entries were lost.
+async fn next_batch(backlog: &mut broadcast::Receiver<Chunk>) -> (Vec<u8>, bool) {
+    let (mut entries, mut has_lost) = (Vec::new(), false);
+    loop {
+        match backlog.recv().await {
             Ok(Some(chunk)) => entries.extend_from_slice(&chunk),
-            Ok(None) | Err(TryRecvError::Lagged(_)) => has_lost = true,
-            Err(TryRecvError::Empty | TryRecvError::Closed) => break,
+            Ok(None) | Err(_) => has_lost = true,
+        }
+        if backlog.is_empty() || entries.len() >= REQUEST_BYTES {
+            return (entries, has_lost);
         }
     }
-    (entries, has_lost)
 }
 
 /// Only the groups that this director forwards now are relayed. Once another has a group, late
@@ -227,23 +211,22 @@ fn batch(first: Chunk, backlog: &mut broadcast::Receiver<Chunk>) -> (Vec<u8>, bo
 fn request(handovers: &Handovers, all: &[u8], has_lost: bool) -> Option<Handover> {
     let state = handovers.state();
     let relayed = handovers.relay.relayed(&state);
-    let transits = handovers.transits.borrow();
-    let is_active =
-        |group: &VipName| transits.held().contains(group) || state.rules.mode_of(group).uses_bgp();
+    let mut active = relayed.groups.clone();
+    let held = handovers.transits.borrow().held().clone();
+    active.retain(|group| held.contains(group) || state.rules.mode_of(group).uses_bgp());
     let mut entries = Vec::with_capacity(all.len());
     for entry in SyncEntry::all(all) {
-        if relayed.group_of(entry).is_some_and(is_active) {
+        let group = relayed.movable.group_of(entry.table_address(), &entry.connection());
+        if group.is_some_and(|group| active.contains(group)) {
             entries.extend_from_slice(entry.bytes());
         }
     }
-    let mut lost = GroupNames::new();
-    if has_lost {
-        lost.extend(relayed.groups.iter().filter(|group| is_active(group)).cloned());
-    }
+    let lost = if has_lost { active } else { GroupNames::new() };
     (!entries.is_empty() || !lost.is_empty()).then_some(Handover::Relay { entries, lost })
 }
 
-async fn stop_daemons() {
+async fn stop(handovers: &Handovers) {
+    handovers.relay.reset(None);
     if let Err(error) = Ipvs::default().stop_private_daemons().await {
         tracing::warn!(error = with_sources(&error), "cannot stop the sync daemons on lo");
     }
@@ -253,15 +236,17 @@ async fn stop_daemons() {
 mod tests {
     use super::*;
 
-    #[test]
-    fn overflowing_backlog_is_reported_as_a_loss() {
-        let (sender, mut backlog) = broadcast::channel(2);
-        let chunk = |byte: u8| -> Chunk { Some([byte].into()) };
-        sender.send(chunk(1)).unwrap();
-        assert_eq!(batch(chunk(0), &mut backlog), (vec![0, 1], false));
-        for byte in 3..6 {
-            sender.send(chunk(byte)).unwrap();
-        }
-        assert_eq!(batch(chunk(2), &mut backlog), (vec![2, 4, 5], true));
+    #[tokio::test]
+    async fn overflowing_backlog_is_reported_as_a_loss() {
+        let (sender, mut backlog) = broadcast::channel::<Chunk>(2);
+        let send = |bytes: &[u8]| {
+            for byte in bytes {
+                sender.send(Some([*byte].into())).unwrap();
+            }
+        };
+        send(&[0, 1]);
+        assert_eq!(next_batch(&mut backlog).await, (vec![0, 1], false));
+        send(&[2, 3, 4]);
+        assert_eq!(next_batch(&mut backlog).await, (vec![3, 4], true));
     }
 }

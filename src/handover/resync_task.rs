@@ -1,12 +1,7 @@
 //! Copies the connections that sync has missed, from the directors that forward them. The kernel
 //! itself syncs only connections that carry packets.
 
-use super::{
-    copy_io::Handovers,
-    gaps::{Gaps, Resync},
-    relayed::Relayed,
-    transits::GroupNames,
-};
+use super::{copy_io::Handovers, gaps::Gaps, relayed::Relayed, transits::GroupNames};
 use futures_util::future::{OptionFuture, join_all};
 use lvs_base::clock::{BootClock, Clock};
 use lvs_cluster::gossip::ClusterView;
@@ -77,8 +72,8 @@ async fn resync_when_due(handovers: &Handovers) {
             due = gaps.take_due(has_source, now);
             false
         });
-        if let Some(due) = due {
-            resync(handovers, due).await;
+        if let Some((groups, is_after_loss)) = due {
+            resync(handovers, groups, is_after_loss).await;
             continue;
         }
         let pause = gaps.borrow().deadline(now).map(|end| sleep(end - now));
@@ -126,7 +121,7 @@ impl MulticastGaps {
     }
 }
 
-async fn resync(handovers: &Handovers, Resync { groups, is_after_loss }: Resync) {
+async fn resync(handovers: &Handovers, groups: GroupNames, is_after_loss: bool) {
     let started = Instant::now();
     // After a start, services are empty until health results arrive, and IPVS ignores connections
     // to servers that it lacks.

@@ -102,7 +102,7 @@ impl RelayDaemons {
 
     /// Puts another director's entries into the connection table.
     pub async fn write(&self, entries: &[u8]) -> io::Result<()> {
-        send(&self.backup, entries).await
+        if entries.is_empty() { Ok(()) } else { send(&self.backup, entries).await }
     }
 
     /// Like [`Self::write`] for templates that name another server than before. The kernel never
