@@ -1,5 +1,4 @@
-//! Tracks since when a holder has had no majority, and how long it sends only pre-votes because
-//! another director may hold the group in fallback mode.
+//! Tracks since when a holder has had no majority.
 //!
 //! A voter that alone keeps the lease from this node counts as silent, so that it does no more harm
 //! than a dead one. See "Fallback mode" in docs/internals/lease.md.
@@ -58,8 +57,6 @@ pub(super) struct QuorumWatch {
     doubts_pre_votes_until: BootInstant,
     /// The other directors that are known to run. `None` until the worker reports them.
     pub living: Option<BTreeSet<NodeId>>,
-    /// Only pre-votes are sent until this time.
-    pub pre_vote_until: BootInstant,
 }
 
 /// Long enough for a fallback election.
@@ -141,6 +138,8 @@ impl QuorumWatch {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Responses {
     last: BTreeMap<NodeId, BootInstant>,
+    /// Send time of the last round if it failed, possibly for lack of responses.
+    failed_at: Option<BootInstant>,
 }
 
 impl Responses {
@@ -151,6 +150,19 @@ impl Responses {
 
     pub fn record(&mut self, by: NodeId, now: BootInstant) {
         self.last.insert(by, now);
+    }
+
+    pub fn note_failure(&mut self, sent_at: BootInstant) {
+        self.failed_at = Some(sent_at);
+    }
+
+    pub fn forget_failure(&mut self) {
+        self.failed_at = None;
+    }
+
+    /// Returns true, once, if the last round failed and no majority has responded since.
+    pub fn take_silence(&mut self, membership: &LeaseMembership) -> bool {
+        self.failed_at.take().is_some_and(|since| !self.has_majority_since(membership, since))
     }
 
     /// Returns true if a majority of the voters has responded since `since`.

@@ -1,7 +1,7 @@
 //! Tests of the membership and round hints in refusals.
 
 use super::*;
-use crate::lease::refusal_hints::MAX_ROUND;
+use crate::lease::{holder::lease::MAX_EPOCH_STEP, refusal_hints::MAX_ROUND};
 
 #[test]
 fn hint_from_one_voter_is_ignored() {

@@ -16,7 +16,9 @@ fn seek_to(node: u64) -> Vec<HolderEffect> {
 
 /// A holder whose epoch the voters have stored.
 fn established() -> Holder {
-    Holder { epoch_unknown_until: None, ..holding() }
+    let mut holder = holding();
+    holder.lease.epoch_unknown_until = None;
+    holder
 }
 
 #[test]
