@@ -6,10 +6,10 @@
 
 pub mod admin_errors;
 pub mod boot;
-pub mod channels;
 mod drain;
 pub mod enrol_task;
 pub mod gossip_wait;
+mod guard_membership;
 pub mod member;
 pub mod member_error;
 pub mod recovery;

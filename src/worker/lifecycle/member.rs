@@ -5,11 +5,11 @@ mod own_faults;
 
 use super::{
     admin_errors::proposal_error,
-    channels::{Channels, GuardMembership},
+    guard_membership::GuardMembership,
     member_error::MemberError,
     remote_task::{self, RemoteApi},
     running::Running,
-    start::MemberParts,
+    start::{GossipParts, KeyParts, MemberParts, start},
     table_cache::{TableCache, table_wait},
     threads::Threads,
 };
@@ -479,66 +479,60 @@ impl Member {
             replica: Default::default(),
         };
         let host = HostWatch::start(config.clone(), raft.state()).await;
-        let channels =
-            Channels::new(&config, &raft, info.clone(), host.subscribe(), guard, withdrawn, board);
-        let machine = channels.machine(&config, &raft);
-        let member = Arc::new(Self {
-            loaded: loaded.clone(),
+        let tasks = Tasks::default();
+        remote.serve(listener, loaded.clone(), credentials.clone(), &tasks, &shutdown);
+        let parts = MemberParts {
             config: config.clone(),
+            loaded: loaded.clone(),
+            identity: identity.clone(),
             cluster: cluster.clone(),
+            guard,
+            scripts,
+            withdrawn,
+            conditions: board,
+            threads,
+            tasks: tasks.clone(),
+            shutdown: shutdown.clone(),
+        };
+        let key_files = Arc::<Mutex<()>>::default();
+        let keys = KeyParts { credentials, files: key_files.clone() };
+        let gossip = GossipParts {
+            node_info: info,
+            node_key: Arc::new(node_key),
+            generation,
+            live: live_out,
+        };
+        let (alarms_out, alarms) = watch::channel(None);
+        let (started, running) = start(parts, keys, gossip, (data_plane, owned), host, alarms);
+        let machine = started.mover.machine.clone();
+        let member = Arc::new(Self {
+            loaded,
+            config,
+            cluster,
             state: raft.state(),
             raft_view: raft.view(),
-            replica: channels.replica.1.clone(),
-            view: channels.view.1.clone(),
-            observations: channels.observations.1.clone(),
-            report: channels.report.1.clone(),
-            primaries: channels.primaries.clone(),
-            host: channels.host.clone(),
-            renewal_errors: channels.renewal_errors.1.clone(),
+            replica: started.replica,
+            view: machine.view.clone(),
+            observations: started.observations,
+            report: machine.report.clone(),
+            primaries: started.primaries,
+            host: started.host,
+            renewal_errors: started.renewal_errors,
             guard_problems: guard.problems.clone(),
-            hook_errors: channels.hook_errors.1.clone(),
-            key_files: Arc::default(),
-            mover: channels.mover(machine.clone()),
+            hook_errors: started.hook_errors,
+            key_files,
+            mover: started.mover,
             machine,
             tables: TableCache::default(),
-            probe_stats: channels.probe_stats.clone(),
-            gossip_losses: channels.gossip_losses.clone(),
+            probe_stats: started.probe_stats,
+            gossip_losses: started.gossip_losses,
             started_unix_s: unix_ms / 1000,
             timing: identity.timing,
             start_times: Default::default(),
             lasted: watch::Sender::new(Arc::new(Some(Default::default()))),
         });
-        let parts = MemberParts {
-            config,
-            loaded: loaded.clone(),
-            identity,
-            cluster,
-            node_info: info,
-            node_key: Arc::new(node_key),
-            credentials,
-            key_files: member.key_files.clone(),
-            renew_now: guard.reload.clone(),
-            data_plane,
-            owned,
-            live: live_out,
-            guard: guard.handle.clone(),
-            scripts: scripts.clone(),
-            withdrawn: withdrawn.clone(),
-            threads: threads.clone(),
-            tasks: Tasks::default(),
-            restart: guard.stop.clone(),
-            shutdown,
-        };
-        remote.serve(listener, loaded, parts.credentials.clone(), &parts.tasks, &parts.shutdown);
-        parts.tasks.spawn(
-            "conditions",
-            &parts.shutdown,
-            condition_task::run(
-                member.clone(),
-                channels.all_conditions.0.clone(),
-                parts.shutdown.child_token(),
-            ),
-        );
-        Ok((member, parts.start(channels, host, generation)))
+        let conditions = condition_task::run(member.clone(), alarms_out, shutdown.child_token());
+        tasks.spawn("conditions", &shutdown, conditions);
+        Ok((member, running))
     }
 }

@@ -21,7 +21,7 @@ pub(super) fn post(member: &Member) {
     let view = member.view();
     let report = member.report.borrow();
     board.set("reconcile", kernel_fault(&member.config.node, &report, &view));
-    board.set("local clients", report.local_clients.clone());
+    board.set("local clients", report.own_calls_problem.clone());
     board.set("return path", report.return_limit.clone());
 }
 

@@ -1,7 +1,7 @@
 //! Tests a member with a real Raft when one of its tasks exits.
 
 use super::*;
-use crate::{dispatch::observers_io::SharedObservers, lifecycle::channels::Channels, verdict_task};
+use crate::{dispatch::observers_io::SharedObservers, verdict_task};
 use lvs_base::io::{scratch::Scratch, test_address::free_addr};
 use lvs_cluster::{
     members::{InitSettings, MemberSettings, init, renewal_task},
@@ -59,12 +59,7 @@ async fn task_exit_stops_the_member_and_names_the_task() {
     let (config, identity, cluster) = founder(&dir).await;
     let (worker, _guard) = UnixStream::pair().unwrap();
     let guard = GuardChannel::serve(worker, &Tasks::default()).unwrap();
-    let info = serde_json::json!({ "roles": config.roles, "addr": config.address, "version": "", "kernel": [] });
-    let info = serde_json::from_value(info).unwrap();
-    let host = watch::channel(Arc::default()).1;
     let withdrawn = watch::Sender::new(false);
-    let board = lvs_diagnostics::ConditionBoard::new(config.node.clone());
-    let channels = Channels::new(&config, cluster.raft(), info, host, &guard, &withdrawn, &board);
     let (gossip, view) = watch::channel(Arc::new(ClusterView::default()));
     let tasks = Tasks::default();
     let shutdown = CancellationToken::new();
@@ -78,7 +73,18 @@ async fn task_exit_stops_the_member_and_names_the_task() {
     let report = watch::channel(ReconcileReport::default()).0;
     let running = Running {
         loaded: watch::channel(config.clone()).1,
-        machine: channels.machine(&config, cluster.raft()),
+        machine: Machine {
+            me: config.node.clone(),
+            state: cluster.raft().state(),
+            view: view.clone(),
+            report: report.subscribe(),
+            withdrawn: withdrawn.subscribe(),
+            events: lvs_events::EventLog::open(dir.path(), cluster.raft().cluster_id()),
+            handed_over: watch::Sender::default().subscribe(),
+            vip_prober: Default::default(),
+            conditions: lvs_diagnostics::ConditionBoard::new(config.node.clone()),
+            restart_lock: dir.path().join(lvs_api::RESTART_LOCK),
+        },
         bgp: Default::default(),
         resources: Resources::default(),
         handovers: Handovers::new(
