@@ -95,9 +95,9 @@ impl Forwarded {
         endpoints_of(&self.masqueraded, groups)
     }
 
-    /// The servers for [`HandoverRules::strays`]. A standby has the rule in advance, because clients
+    /// The servers for [`HandoverRules::invalid_nat`]. A standby has the rule in advance, because clients
     /// arrive sooner after a failover than it could be added. It spares a held group's servers.
-    pub fn strays(
+    pub fn invalid_nat(
         &self,
         standby: &GroupNames,
         held: &GroupNames,
@@ -158,7 +158,7 @@ impl Forwarded {
             .cloned()
             .collect();
         let quiet = &(standby - &self.served) | &(standby & arriving);
-        let patient = &(arriving - standby) & &self.all;
+        let quiet_mid_stream = &(arriving - standby) & &self.all;
         let serving = if directors.is_empty() { GroupNames::new() } else { standby & &self.served };
         let needs_directors = !crossing.is_empty() || !serving.is_empty();
         let nat_servers = services_of(state, arriving)
@@ -166,10 +166,10 @@ impl Forwarded {
         HandoverRules {
             unrouted: self.masqueraded(active),
             relayed: self.masqueraded(standby),
-            strays: BTreeSet::new(),
+            invalid_nat: BTreeSet::new(),
             paused: unhashed(state, paused),
             quiet: vips(state, quiet.iter()),
-            patient: vips(state, patient.iter()),
+            quiet_mid_stream: vips(state, quiet_mid_stream.iter()),
             serving: vips(state, serving.iter()),
             nat_servers: nat_servers.collect(),
             local: vips(state, (standby & &self.served).iter()),
@@ -250,7 +250,7 @@ mod tests {
         [name("front")].into()
     }
 
-    /// The sizes of the sets on d1: quiet or patient VIPs, NAT servers, local VIPs.
+    /// The sizes of the sets on d1: VIPs without resets, NAT servers, local VIPs.
     fn sizes(state: &ClusterState, standby: &GroupNames, arriving: &GroupNames) -> [usize; 3] {
         let rules = Forwarded::new(state, &name("d1")).rules(
             state,
@@ -260,7 +260,11 @@ mod tests {
             &GroupNames::new(),
             [].into(),
         );
-        [rules.quiet.len() + rules.patient.len(), rules.nat_servers.len(), rules.local.len()]
+        [
+            rules.quiet.len() + rules.quiet_mid_stream.len(),
+            rules.nat_servers.len(),
+            rules.local.len(),
+        ]
     }
 
     #[test]
@@ -275,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn strays_are_masqueraded_only_around_a_takeover() {
+    fn invalid_segments_are_masqueraded_only_around_a_takeover() {
         let mut state = cluster();
         server_of(&mut state.rules, "r2").forward = ForwardMethod::SourceNat;
         let mut forwarded = Forwarded::new(&state, &name("d1"));
@@ -283,10 +287,10 @@ mod tests {
         forwarded.masqueraded_servers.insert(name("twin"), servers);
         let none = GroupNames::new();
         let twin = [name("twin")].into();
-        assert_eq!(forwarded.strays(&web(), &none, &none).len(), 1);
-        assert_eq!(forwarded.strays(&none, &web(), &web()).len(), 1);
-        assert_eq!(forwarded.strays(&none, &web(), &none).len(), 0);
-        assert_eq!(forwarded.strays(&twin, &web(), &none).len(), 0, "they share the server");
+        assert_eq!(forwarded.invalid_nat(&web(), &none, &none).len(), 1);
+        assert_eq!(forwarded.invalid_nat(&none, &web(), &web()).len(), 1);
+        assert_eq!(forwarded.invalid_nat(&none, &web(), &none).len(), 0);
+        assert_eq!(forwarded.invalid_nat(&twin, &web(), &none).len(), 0, "they share the server");
     }
 
     #[test]

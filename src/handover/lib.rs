@@ -6,8 +6,9 @@
 //!    unknown connections again. A client whose entry came late retransmits once.
 //! 4. After a failover, it waits a few seconds for the former holder to return.
 //!
-//! `Transits` tracks the moving groups, `Forwarded` derives the nftables rules, and `Handovers`
-//! exchanges the tables. `Stranded` ends the connections that cannot move, when `Places` says so.
+//! `plan` decides all that, and `task` carries it out. For its rules and jobs, the plan asks
+//! `Transits` which groups are moving, and `Places` where each has been for how long. Of the jobs,
+//! `Handovers` exchanges the tables, `Stranded` ends the connections that cannot move, and
 //! `inherited_io` closes the entries of connections that have ended unseen.
 //!
 //! `Mover` requests and answers moves, and `Relocation` starts the automatic ones. Between moves,
@@ -20,17 +21,20 @@ mod filter_io;
 mod gaps;
 mod groups;
 mod inherited_io;
+mod jobs_io;
 mod listing_rules;
 mod local_vips_io;
 mod message;
 mod mover_io;
 mod places;
+mod plan;
 mod relay_io;
 mod relay_task;
 mod relayed;
 mod relocation_task;
 mod resync_task;
 mod rivals;
+mod stop_io;
 mod stranded_io;
 mod task;
 mod transits;
@@ -43,4 +47,5 @@ pub use mover_io::Mover;
 pub use relay_task::run as relay_sync;
 pub use relocation_task::Relocation;
 pub use resync_task::run as resync;
-pub use task::{after_stop, before_stop, run};
+pub use stop_io::{after_stop, before_stop};
+pub use task::run;

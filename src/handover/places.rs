@@ -90,13 +90,13 @@ struct Stay {
     /// When to look at its connections, unless that has begun.
     due: Option<BootInstant>,
     /// Until then, the former holder may take it back together with its connections.
-    lent_until: Option<BootInstant>,
+    preemptible_until: Option<BootInstant>,
 }
 
 impl Stay {
     fn new(sighting: Sighting, now: BootInstant) -> Self {
         let Sighting { place, preemption } = sighting;
-        let (delay, loan) = match place {
+        let (delay, window) = match place {
             // The longer a takeover takes, the longer clients have waited already.
             Place::Here => {
                 (Some(BATCH), preemption.map(|time| PREEMPTION_LIMIT.saturating_sub(time)))
@@ -110,7 +110,7 @@ impl Stay {
             sighting,
             since: now,
             due: delay.map(|delay| now + delay),
-            lent_until: loan.map(|loan| now + loan),
+            preemptible_until: window.map(|window| now + window),
         }
     }
 
@@ -130,7 +130,7 @@ impl Places {
         });
         for (group, sighting) in sightings {
             let stay = self.0.entry(group).or_insert_with(|| Stay::new(sighting, now));
-            stay.lent_until.take_if(|until| *until <= now);
+            stay.preemptible_until.take_if(|until| *until <= now);
         }
     }
 
@@ -153,12 +153,12 @@ impl Places {
     }
 
     /// The held groups whose unknown connections must not be reset yet.
-    pub fn lent(&self) -> GroupNames {
-        self.select(|stay| stay.lent_until.is_some())
+    pub fn preemptible(&self) -> GroupNames {
+        self.select(|stay| stay.preemptible_until.is_some())
     }
 
     pub fn deadline(&self) -> Option<BootInstant> {
-        self.0.values().flat_map(|stay| [stay.due, stay.lent_until]).flatten().min()
+        self.0.values().flat_map(|stay| [stay.due, stay.preemptible_until]).flatten().min()
     }
 
     fn select(&self, is_wanted: impl Fn(&Stay) -> bool) -> GroupNames {
@@ -209,13 +209,13 @@ mod tests {
 
     #[test]
     fn only_a_quick_takeover_withholds_resets() {
-        for (preemption_ms, lent) in [(Some(400), 1), (Some(4000), 0), (None, 0)] {
+        for (preemption_ms, preemptible) in [(Some(400), 1), (Some(4000), 0), (None, 0)] {
             let mut places = Places::default();
             step(&mut places, Place::Here, preemption_ms, 0);
             step(&mut places, Place::Here, None, 3);
-            assert_eq!(places.lent().len(), lent);
+            assert_eq!(places.preemptible().len(), preemptible);
             step(&mut places, Place::Here, preemption_ms, 4);
-            assert_eq!(places.lent(), GroupNames::new());
+            assert_eq!(places.preemptible(), GroupNames::new());
         }
     }
 }

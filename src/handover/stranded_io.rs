@@ -3,7 +3,7 @@
 use super::{
     copy_io::Handovers,
     groups::{Forwarded, vips},
-    places::{GRACE, Place, Places, Sighting},
+    places::{GRACE, Place, Places},
     transits::GroupNames,
 };
 use lvs_base::{
@@ -11,8 +11,7 @@ use lvs_base::{
     tasks::blocking,
 };
 use lvs_dataplane::kernel::io::{Ends, MovedVips, PromptKind, Remnants, prompt};
-use lvs_model::VipName;
-use std::{collections::BTreeMap, mem::take, time::Duration};
+use std::{mem::take, time::Duration};
 use tokio::{sync::watch, task::JoinSet, time::sleep};
 
 /// Every prompted client will connect again, so prompts are paced to 10,000 a second.
@@ -35,18 +34,14 @@ impl Stranded {
         Self { handovers, places: watch::Sender::default() }
     }
 
-    /// Starts the work that is due.
-    pub fn step(&self, sightings: BTreeMap<VipName, Sighting>, work: &mut JoinSet<()>) {
-        let now = BootClock.now();
-        let mut due = GroupNames::new();
-        self.places.send_modify(|places| {
-            places.step(sightings, now);
-            due = places.take_due(now);
-        });
-        if !due.is_empty() {
-            work.spawn(self.clone().clean_up(due.clone(), now));
-            work.spawn(verify_sockets(self.vips_at(Place::Here, &due, now)));
-        }
+    /// Looks at the connections of groups that have left, or have come back.
+    pub fn end(&self, groups: GroupNames, now: BootInstant, work: &mut JoinSet<()>) {
+        work.spawn(verify_sockets(self.vips_at(Place::Here, &groups, now)));
+        work.spawn(self.clone().clean_up(groups, now));
+    }
+
+    /// Takes over the connections that former holders have reported.
+    pub fn prompt_reported(&self, work: &mut JoinSet<()>) {
         let mut reported = Vec::new();
         self.handovers.stranded.send_if_modified(|queue| {
             reported = take(queue);
@@ -139,15 +134,15 @@ async fn verify_sockets(vips: MovedVips) {
     prompt_paced(&reversed, PromptKind::Ack).await;
     // A client may have connected again from the same port, to the holder in between. Its segments
     // are then invalid here. So is a keepalive probe, which is why one round proves nothing.
-    let mut estranged = remnants.look_again().await;
+    let mut half_open = remnants.look_again().await;
     for _ in 0..2 {
         sleep(REPLY_TIME).await;
-        prompt_paced(&estranged.sockets(), PromptKind::Ack).await;
+        prompt_paced(&half_open.sockets(), PromptKind::Ack).await;
         sleep(REPLY_TIME).await;
-        estranged = estranged.that_reject_segments().await;
+        half_open = half_open.that_reject_segments().await;
     }
-    let aborted = estranged.sockets();
-    if estranged.abort_all_sockets().await > 0 {
+    let aborted = half_open.sockets();
+    if half_open.abort_all_sockets().await > 0 {
         tracing::info!(sockets = aborted.len(), "ended old connections of a VIP that has returned");
         prompt_paced(&aborted, PromptKind::Ack).await;
     }

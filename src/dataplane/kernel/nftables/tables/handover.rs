@@ -5,7 +5,7 @@
 //!     flags owner
 //!     chain quiet { hook output priority 0;
 //!         ip saddr @quiet tcp flags rst drop    # also SCTP ABORT and ICMP "protocol unreachable"
-//!         ip saddr @patient tcp flags rst / rst,ack drop    # the same for @reached
+//!         ip saddr @mid-stream tcp flags rst / rst,ack drop    # the same for @reached
 //!     }
 //!     chain reached { hook input priority 96;
 //!         tcp flags ack ip daddr @serving ether saddr != DIRECTOR update @reached { ip daddr }
@@ -19,11 +19,11 @@
 //!         ip daddr . th dport @relayed-ports fib daddr . iif oif != 0 notrack
 //!         ip daddr @relayed-vips fib daddr . iif oif != 0 notrack
 //!     }
-//!     chain stray-out { hook output priority 0;
+//!     chain invalid-out { hook output priority 0;
 //!         ct original ip daddr . ct original proto-dst @masqueraded tcp flags ! syn
-//!             fib saddr type != local update @strays { FLOW }
+//!             fib saddr type != local update @invalid { FLOW }
 //!     }
-//!     chain stray-nat { type nat hook postrouting priority srcnat; FLOW @strays masquerade }
+//!     chain invalid-nat { type nat hook postrouting priority srcnat; FLOW @invalid masquerade }
 //!     chain hide-in { hook input priority 97;
 //!         ip daddr @local  FLIP
 //!         ip daddr @crossing meta iiftype != ether  FLIP
@@ -91,8 +91,8 @@ pub struct HandoverRules {
     pub quiet: BTreeSet<IpAddr>,
     /// Like `quiet`, but a closed TCP port still refuses clients, and a program can abort its own
     /// connections. Those resets have the flag ACK.
-    pub patient: BTreeSet<IpAddr>,
-    /// Like `patient`, but only for a second after a packet that none of `directors` has forwarded.
+    pub quiet_mid_stream: BTreeSet<IpAddr>,
+    /// Like `quiet_mid_stream`, but only for a second after a packet that none of `directors` has forwarded.
     /// After a takeover, clients arrive sooner than these rules can change.
     pub serving: BTreeSet<IpAddr>,
     /// Responses of these NAT servers are dropped unless IPVS has translated them. A client would
@@ -107,7 +107,7 @@ pub struct HandoverRules {
     /// Segments that IPVS sends to these `source_nat` servers are masqueraded even if they do not fit
     /// their conntrack entry. That entry may date from an earlier period as active director, and the
     /// server's reset would otherwise bypass this one.
-    pub strays: BTreeSet<SocketAddr>,
+    pub invalid_nat: BTreeSet<SocketAddr>,
     /// Only packets that open a connection reach these services. With `sloppy_tcp`, IPVS would give
     /// any server a connection that is not copied yet.
     pub paused: BTreeSet<SocketAddr>,
@@ -131,9 +131,14 @@ impl HandoverTable {
     /// Replaces the rules in one transaction. Blocks while another transaction runs.
     pub fn set(&mut self, rules: &HandoverRules) -> Result<(), NftError> {
         let used = |family: &Family| {
-            let vips =
-                [&rules.quiet, &rules.patient, &rules.serving, &rules.local, &rules.crossing];
-            let endpoints = [&rules.unrouted, &rules.relayed, &rules.strays];
+            let vips = [
+                &rules.quiet,
+                &rules.quiet_mid_stream,
+                &rules.serving,
+                &rules.local,
+                &rules.crossing,
+            ];
+            let endpoints = [&rules.unrouted, &rules.relayed, &rules.invalid_nat];
             vips.into_iter()
                 .flatten()
                 .copied()
@@ -199,7 +204,7 @@ pub(super) fn table(family: Family, rules: &HandoverRules) -> Table {
     let if_sent_back = [vec![RouteBack.is_not(0_u32), NoTrack]];
     let before_conntrack = ChainHook::filter(NF_INET_PRE_ROUTING, libc::NF_IP_PRI_RAW);
     builder.for_services("relayed", before_conntrack, &rules.relayed, &if_sent_back);
-    builder.masquerade_strays();
+    builder.masquerade_invalid();
     builder.hide();
     builder.table.pruned()
 }
@@ -211,14 +216,16 @@ struct Builder<'a> {
 }
 
 impl Builder<'_> {
-    /// Adds the chains for `quiet`, `patient` and `serving`.
+    /// Adds the chains for `quiet`, `quiet_mid_stream` and `serving`.
     fn withhold_resets(&mut self) {
-        let HandoverRules { quiet, patient, .. } = self.rules;
+        let HandoverRules { quiet, quiet_mid_stream, .. } = self.rules;
         // The error for a transport protocol that is not loaded.
         let (icmp, error) =
             if self.family == Family::V4 { (ICMP, [3, 2]) } else { (ICMPV6, [4, 1]) };
         let mut drops = Vec::new();
-        for (set, vips, flags) in [("quiet", quiet, RST), ("patient", patient, RST | ACK)] {
+        for (set, vips, flags) in
+            [("quiet", quiet, RST), ("mid-stream", quiet_mid_stream, RST | ACK)]
+        {
             self.set(set, &[Saddr], addresses(self.family, vips));
             drops.extend([
                 vec![L4Proto.is(Tcp), TcpFlags.masked_is(flags, RST), is_in(&[Saddr], set), Drop],
@@ -257,13 +264,13 @@ impl Builder<'_> {
     /// Conntrack sees an invalid segment again after IPVS, and takes it for a flow to the server
     /// itself. Only the output hook can tell it from a routed flow, and only its source from a
     /// health check.
-    fn masquerade_strays(&mut self) {
+    fn masquerade_invalid(&mut self) {
         const FLOW: SetKey = &[Saddr, Sport, Daddr, Dport];
-        let servers = self.endpoints(&self.rules.strays);
+        let servers = self.endpoints(&self.rules.invalid_nat);
         if servers.is_empty() {
             return;
         }
-        self.table.dynamic_set("strays", FLOW, Dynamic::default());
+        self.table.dynamic_set("invalid", FLOW, Dynamic::default());
         self.set("masqueraded", &[Daddr, Dport], servers);
         let note = vec![
             L4Proto.is(Tcp),
@@ -272,11 +279,11 @@ impl Builder<'_> {
             is_in(&[CtDaddr, CtDport], "masqueraded"),
             TcpFlags.masked_is_not(SYN, SYN),
             SaddrType.is_not(LOCAL),
-            Update("strays".into(), FLOW, Some(Duration::from_secs(1))),
+            Update("invalid".into(), FLOW, Some(Duration::from_secs(1))),
         ];
-        self.table.chain("stray-out", ChainHook::filter(NF_INET_LOCAL_OUT, 0), vec![note]);
-        let translate = vec![L4Proto.is(Tcp), is_in(FLOW, "strays"), Masquerade];
-        self.table.chain("stray-nat", SOURCE_NAT, vec![translate]);
+        self.table.chain("invalid-out", ChainHook::filter(NF_INET_LOCAL_OUT, 0), vec![note]);
+        let translate = vec![L4Proto.is(Tcp), is_in(FLOW, "invalid"), Masquerade];
+        self.table.chain("invalid-nat", SOURCE_NAT, vec![translate]);
     }
 
     fn endpoints(&self, all: &BTreeSet<SocketAddr>) -> Vec<Element> {
