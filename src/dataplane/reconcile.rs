@@ -20,7 +20,7 @@ mod full_table;
 pub mod group_entries;
 mod hashed;
 mod io;
-mod local_clients;
+mod own_calls_problem;
 mod own_decisions;
 mod pass_log;
 mod plan;
@@ -53,7 +53,7 @@ pub use io::{
     BootError, Owned, RestoreError, WithdrawError, add_recorded_vips, hand_back, restore_kernel,
     withdraw,
 };
-pub use local_clients::LocalClientsRefused;
+pub use own_calls_problem::LocalClientsRefused;
 pub use own_decisions::OwnDecisions;
 pub use plan::{foreign_services, plan};
 pub use pool::{Judgement, Pool, PoolEvidence, Reprieve, SharedEvidence, Supply, VipsReady, judge};
@@ -257,7 +257,7 @@ pub struct ReconcileReport {
     /// On NAT servers: the feature for the return path that the kernel lacks.
     pub return_limit: Option<ReturnLimit>,
     /// This machine's own calls to a VIP cannot be redirected.
-    pub local_clients: Option<LocalClientsRefused>,
+    pub own_calls_problem: Option<LocalClientsRefused>,
     /// IPVS services that the cluster does not claim.
     pub foreign: Vec<ServiceKey>,
     /// The number of steps in the last pass that had any.
@@ -281,7 +281,7 @@ impl ReconcileReport {
 
     fn set_kernel_limits(&mut self, wanted: &Desired, kernel: &KernelState) {
         self.return_limit = readiness::return_limit(kernel);
-        self.local_clients = LocalClientsRefused::detect(wanted, kernel);
+        self.own_calls_problem = LocalClientsRefused::detect(wanted, kernel);
     }
 }
 pub use desired::service_keys;

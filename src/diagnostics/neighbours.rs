@@ -5,8 +5,8 @@
 //! The guard holds and announces VIPs independently of all this.
 
 mod arp_probes;
-mod bystanders;
 pub(crate) mod disagreement;
+mod duplicate_hosts;
 mod gateway_caches;
 mod io;
 mod lookup;

@@ -34,11 +34,11 @@ pub use observer::{
 };
 pub use probes::io::{
     check_files::restrict_check_files,
+    denials::check_refusals,
     ping,
     post::{Deadline, PostConnection, read_file},
     probe::probe,
     reach::{Reach, reach},
-    refusals::check_refusals,
 };
 pub use result::{ProbeOutcome, ProbeResult};
 pub use script_runner::io::client::{RunnerChannelError, ScriptRunner};

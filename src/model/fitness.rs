@@ -64,7 +64,7 @@ pub enum Penalty {
     /// A `[[resource]]` unit has failed or could not start.
     #[error("{0}")]
     UnitFailed(String),
-    /// It lacks the active director's connections. Other releases rely on this wording.
+    /// It lacks the active director's connections.
     #[error("open connections are not synced yet")]
     Unsynced,
     #[error("its copy of the cluster state is out of date")]
@@ -114,14 +114,14 @@ pub struct Degraded {
 }
 
 impl Degraded {
-    /// Reads what a director has gossiped. This is the only place that looks at the wording.
+    /// Another director's fitness, with its own words for the cause.
     pub fn reported(fitness: Fitness, why: &str) -> Self {
-        let penalty = if why == Penalty::Unsynced.to_string() {
-            Penalty::Unsynced
-        } else {
-            Penalty::Reported { fitness, why: why.to_owned() }
-        };
-        Self { fitness, penalties: vec![penalty] }
+        Self { fitness, penalties: vec![Penalty::Reported { fitness, why: why.to_owned() }] }
+    }
+
+    /// A director that only lacks the open connections.
+    pub fn copying() -> Self {
+        Self { fitness: Penalty::Unsynced.fitness(), penalties: vec![Penalty::Unsynced] }
     }
 
     /// The penalties in one line.

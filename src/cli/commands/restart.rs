@@ -3,8 +3,8 @@
 
 mod compatibility;
 mod decide;
+mod denied_checks;
 mod preflight;
-mod refusals;
 mod service;
 mod turn;
 
@@ -37,7 +37,7 @@ pub(super) async fn run(
     // Both apply with `--force` too, which clusters with one director need for every restart.
     compatibility::check(&agent, &before)
         .map_err(|reason| CommandFailure::new(Exit::Refused, reason))?;
-    refusals::require_none(client, global, &agent, &before).await?;
+    denied_checks::require_none(client, global, &agent, &before).await?;
     let mut restart = Restart {
         client,
         global,
@@ -45,6 +45,7 @@ pub(super) async fn run(
         agent,
         before,
         steps: Vec::new(),
+        has_restarted_guard: false,
         replaced: false,
         traffic: None,
         turn: RestartTurn::new(data_dir),
@@ -124,6 +125,7 @@ struct Restart<'a> {
     before: Status,
     /// Completed steps and their durations.
     steps: Vec<(&'static str, Duration)>,
+    has_restarted_guard: bool,
     /// True once the worker has been restarted.
     replaced: bool,
     /// The effect of a forced restart on clients.
@@ -321,6 +323,7 @@ impl Restart<'_> {
             .await
             .map_err(|last| failed(format!("after {} s, {last}", self.args.timeout)))?;
         self.record_step("guard and worker restarted", started);
+        self.has_restarted_guard = true;
         Ok(())
     }
 
@@ -357,7 +360,7 @@ impl Restart<'_> {
         let guard = status.guard_version.unwrap_or_else(|| "unknown".to_owned());
         let node = &status.this;
         let previous = &self.agent.version;
-        let all = self.steps.iter().any(|(step, _)| step.starts_with("guard"));
+        let all = self.has_restarted_guard;
         if self.args.json {
             let steps = self.steps.iter().map(|(step, took)| {
                 serde_json::json!({

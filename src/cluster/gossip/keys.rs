@@ -351,11 +351,21 @@ fn read_hold(text: &str) -> Option<(Holding, Option<String>)> {
     }
 }
 
+/// The value of `fit/VIP` for [`Degraded::copying`]. It is part of the protocol, however that state is
+/// displayed.
+const FIT_COPYING: &str = "500 open connections are not synced yet";
+
 fn fit_text(degraded: &Degraded) -> String {
+    if degraded.is_only_copying() {
+        return FIT_COPYING.to_owned();
+    }
     format!("{} {}", degraded.fitness, one_line(&degraded.reason()))
 }
 
 fn read_fit(text: &str) -> Option<Degraded> {
+    if text == FIT_COPYING {
+        return Some(Degraded::copying());
+    }
     let (fitness, why) = text.split_once(' ')?;
     let fitness = Fitness(fitness.parse().ok()?);
     (fitness < Fitness::FULL).then(|| Degraded::reported(fitness, &one_line(why)))

@@ -1,8 +1,8 @@
 //! Decides whether clients are being served. Pure.
 //!
 //! Clients are served if a connection that began during the watch has completed. They fail if
-//! handshakes have been stuck since then, from several regular clients or from most of them. A
-//! regular client is an address that has been served; others may be banned, or a SYN flood.
+//! handshakes have been stuck since then, from several known clients or from most of them. A
+//! known client is an address that has been served; others may be banned, or a SYN flood.
 
 use super::table::ConnectionEntry;
 use lvs_base::clock::BootInstant;
@@ -27,9 +27,9 @@ const FAILING_FOR: Duration = Duration::from_secs(2);
 const FAILURE_EXPIRES: Duration = Duration::from_mins(10);
 /// Strangers count once nobody has been served for this long.
 const IDLE: Duration = Duration::from_secs(30);
-/// A regular client is forgotten once only others have had connections for this long.
+/// A known client is forgotten once only others have had connections for this long.
 const FORGOTTEN_AFTER: Duration = Duration::from_mins(2);
-/// With more regular clients than this, only those in the latest sample are kept.
+/// With more known clients than this, only those in the latest sample are kept.
 const MAX_REMEMBERED: usize = 64;
 /// A server that leaves one handshake stuck for this many completed ones is overloaded.
 const COMPLETED_PER_STUCK: usize = 4;
@@ -47,7 +47,7 @@ pub struct ClientWatch {
     began: Option<BootInstant>,
     now: BootInstant,
     /// Each with the last sample that had a completed connection of it.
-    regulars: BTreeMap<IpAddr, BootInstant>,
+    known_clients: BTreeMap<IpAddr, BootInstant>,
     has_connections: bool,
     served_at: Option<BootInstant>,
     failed_at: Option<BootInstant>,
@@ -60,13 +60,13 @@ impl ClientWatch {
         self.now = now;
         self.has_connections = false;
         for entry in entries.iter().filter(|entry| entry.is_completed()) {
-            self.regulars.insert(entry.client.ip(), now);
+            self.known_clients.insert(entry.client.ip(), now);
             self.has_connections = true;
         }
         if self.has_connections {
-            let is_crowded = self.regulars.len() > MAX_REMEMBERED;
+            let is_crowded = self.known_clients.len() > MAX_REMEMBERED;
             let memory = if is_crowded { Duration::ZERO } else { FORGOTTEN_AFTER };
-            self.regulars.retain(|_, seen_at| now <= *seen_at + memory);
+            self.known_clients.retain(|_, seen_at| now <= *seen_at + memory);
         }
         let newest = self.completed(entries).max();
         if newest > self.served_at {
@@ -116,12 +116,12 @@ impl ClientWatch {
         completed <= stuck.len() * COMPLETED_PER_STUCK
     }
 
-    /// Whether a regular client has a handshake that further samples may find stuck.
+    /// Whether a known client has a handshake that further samples may find stuck.
     pub fn has_waiting_client(&self, entries: &[&ConnectionEntry]) -> bool {
         entries.iter().any(|entry| {
             !entry.is_completed()
                 && entry.appeared_at.is_none_or(|at| self.now < at + RECENT)
-                && self.regulars.contains_key(&entry.client.ip())
+                && self.known_clients.contains_key(&entry.client.ip())
         })
     }
 
@@ -139,14 +139,14 @@ impl ClientWatch {
         for entry in entries.iter().filter(|entry| !entry.is_completed()) {
             let Some(at) = self.appeared_at(entry) else { continue };
             let is_overdue = self.now >= at + OVERDUE || entry.expires_s < FRESH_S;
-            let counts = is_idle || self.regulars.contains_key(&entry.client.ip());
+            let counts = is_idle || self.known_clients.contains_key(&entry.client.ip());
             if counts && is_overdue && Some(at) > after && self.now < at + RECENT {
                 times.push(at);
                 addresses.insert(entry.client.ip());
             }
         }
-        let regulars = addresses.iter().filter(|address| self.regulars.contains_key(address));
-        let are_enough = addresses.len() >= SEVERAL || 2 * regulars.count() > self.regulars.len();
+        let known = addresses.iter().filter(|address| self.known_clients.contains_key(address));
+        let are_enough = addresses.len() >= SEVERAL || 2 * known.count() > self.known_clients.len();
         if are_enough { times } else { Vec::new() }
     }
 }

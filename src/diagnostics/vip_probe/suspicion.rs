@@ -36,7 +36,7 @@ pub enum Situation {
 ///  none ──────────▶ Suspected ──────────▶ BackingOff ◀───────▶ Retesting
 ///                      ▲                      │       Standby      │
 ///                      │                      ▼ time is up         │
-///                      ├────── Failing ── Pardoned                 │
+///                      ├────── Failing ── OnProbation              │
 ///                      └────── Failing ────────────────────────────┘
 /// ```
 ///
@@ -50,7 +50,7 @@ enum Phase {
     /// It holds the group again during that back-off.
     Retesting(BootInstant),
     /// It is suspected no more, but the service has not passed through it since.
-    Pardoned,
+    OnProbation,
 }
 
 #[derive(Clone, Debug)]
@@ -71,7 +71,8 @@ impl SuspicionRecord {
                 self.working = self.working.min(working);
             }
             (Situation::Failing(service, working), before) => {
-                let phase = Phase::Suspected { failed_retest: !matches!(before, Phase::Pardoned) };
+                let phase =
+                    Phase::Suspected { failed_retest: !matches!(before, Phase::OnProbation) };
                 *self = Self { service, working, phase, repeats: self.repeats + 1 };
             }
             (Situation::Holding, Phase::BackingOff(since)) => self.phase = Phase::Retesting(since),
@@ -84,10 +85,10 @@ impl SuspicionRecord {
             ) => {
                 let first = if holder_fails { BACK_OFF_IN_OUTAGE } else { BACK_OFF };
                 let is_over = now >= since + first * (1 << self.repeats.min(MAX_DOUBLINGS));
-                self.phase = if is_over { Phase::Pardoned } else { Phase::BackingOff(since) };
+                self.phase = if is_over { Phase::OnProbation } else { Phase::BackingOff(since) };
             }
             (Situation::Holding | Situation::Cleared, _)
-            | (Situation::Standby { .. }, Phase::Pardoned) => {}
+            | (Situation::Standby { .. }, Phase::OnProbation) => {}
         }
     }
 }
@@ -138,7 +139,7 @@ impl Suspicions {
                 }
                 Phase::BackingOff(_) => (true, false),
                 Phase::Retesting(_) => (false, false),
-                Phase::Pardoned => continue,
+                Phase::OnProbation => continue,
             };
             let suspicion =
                 Suspicion { service: service.clone(), working: *working, yields, failed_retest };

@@ -96,7 +96,7 @@ impl ResourcesTask {
     /// stopping them would end their connections.
     fn retire(&self, resource: &Resource, remaining: &[Resource]) {
         let vip = &resource.vip;
-        self.report_strays(resource, &[]);
+        self.report_running_units(resource, &[]);
         for unit in &resource.units {
             if !remaining.iter().any(|kept| kept.units.contains(unit)) {
                 tracing::warn!(%vip, %unit, "unit no longer follows its VIP group; it is left as it is");
@@ -147,7 +147,7 @@ impl ResourcesTask {
             };
             match action {
                 UnitAction::Start => {
-                    self.report_strays(resource, &[]);
+                    self.report_running_units(resource, &[]);
                     let started = self.start(resource, &mut group, situation).await;
                     supervisor.started(started, BootClock.now());
                     monitors = Vec::new();
@@ -162,7 +162,7 @@ impl ResourcesTask {
                     fault = self.poll(resource, &mut monitors, is_running, asked_at + interval) => {
                         asked_at = Instant::now();
                         let is_standby = situation.is_held == Some(false);
-                        self.report_strays(resource, if is_standby { &monitors } else { &[] });
+                        self.report_running_units(resource, if is_standby { &monitors } else { &[] });
                         if monitors.iter().all(|monitor| monitor.is_active) {
                             supervisor.forget_failure();
                         }
@@ -202,7 +202,7 @@ impl ResourcesTask {
 
     /// Reports a unit that `monitors` find active. It is not stopped, because a package's upgrade
     /// may have started it to migrate its data.
-    fn report_strays(&self, resource: &Resource, monitors: &[UnitMonitor]) {
+    fn report_running_units(&self, resource: &Resource, monitors: &[UnitMonitor]) {
         let name = format!("a standby of VIP group {}", resource.vip);
         let stray = resource.units.iter().zip(monitors).find(|(_, monitor)| monitor.is_active);
         let error =

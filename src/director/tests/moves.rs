@@ -35,7 +35,7 @@ fn group_returns_only_to_a_ready_director_that_preempts() {
     cluster.node("d2").moved_off.insert(name("front"));
     assert_eq!(goes_to(&cluster), [""; 0], "an administrator moved it away");
     cluster.node("d2").moved_off.clear();
-    let degraded = Degraded::reported(Fitness(500), "open connections are not synced yet");
+    let degraded = Degraded::copying();
     cluster.node("d2").degraded.insert(name("front"), degraded);
     assert_eq!(goes_to(&cluster), [""; 0], "d2 is degraded");
     cluster.node("d2").degraded.clear();

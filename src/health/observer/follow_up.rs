@@ -5,7 +5,7 @@
 //! the regular probes. They never delay or change a vote.
 //!
 //! A server goes on working on a probe that has been given up. So once a slow server is down, the
-//! regular probes become patient: each waits for its response before the next one starts.
+//! regular probes get an extended timeout: each waits for its response before the next one starts.
 
 use super::assign::{Assignment, ServicePort};
 use crate::{
@@ -24,9 +24,9 @@ use lvs_model::{
 use std::time::Duration;
 
 /// The least time before a server counts as hung. It is keepalived's default timeout.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// The longest wait of a patient probe. One that is never answered delays a recovery by this much.
-const LONGEST_PATIENCE: Duration = Duration::from_secs(20);
+const EXTENDED_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest wait of an extended probe. One that is never answered delays a recovery by this much.
+const MAX_EXTENDED_TIMEOUT: Duration = Duration::from_secs(20);
 /// Attempts, one a second, to reach a machine that has just fallen silent. They notice its return
 /// before its connections are ended, however long the check's interval is.
 const RETURN_ATTEMPTS: u32 = 7;
@@ -70,8 +70,8 @@ pub fn denies_role(reason: &Reason, check: &Check) -> bool {
     CheckSymptom::classify(reason, check).denies_role(check)
 }
 
-fn least_patience(check: &Check) -> Duration {
-    PATIENCE.max(2 * check.timeout)
+fn min_extended_timeout(check: &Check) -> Duration {
+    EXTENDED_TIMEOUT.max(2 * check.timeout)
 }
 
 /// What a failed probe shows by itself.
@@ -209,8 +209,8 @@ impl FollowUp {
         let has_requests = of.check.kind.transport().is_some()
             || matches!(of.check.kind, CheckKind::Script { .. });
         let was_sent = has_requests && result.reason.unconnected().is_none();
-        // The first patient probe queues behind those that all checkers have given up.
-        self.waited = (is_late && was_sent).then_some(result.took.max(PATIENCE));
+        // The first extended probe queues behind those that all checkers have given up.
+        self.waited = (is_late && was_sent).then_some(result.took.max(EXTENDED_TIMEOUT));
         let proven = self.symptom.reach(&of.check);
         let is_known = proven.is_some() && of.service_port == ServicePort::Checked;
         if is_known {
@@ -249,7 +249,7 @@ impl FollowUp {
             }
             FollowUpAnswer::LateResponse(result) => {
                 self.asks_late_response = false;
-                self.record_patient(&result, &of.check);
+                self.record_extended(&result, &of.check);
                 Vec::new()
             }
             FollowUpAnswer::FrontPage(result) => {
@@ -268,7 +268,7 @@ impl FollowUp {
     }
 
     /// Records how a probe with a longer timeout has ended.
-    pub fn record_patient(&mut self, result: &ProbeResult, check: &Check) {
+    pub fn record_extended(&mut self, result: &ProbeResult, check: &Check) {
         self.waited = self.waited.and(Some(result.took));
         let symptom = CheckSymptom::classify(&result.reason, check);
         match result.outcome {
@@ -282,11 +282,11 @@ impl FollowUp {
     }
 
     /// The timeout of the next regular probe, if the server keeps probes waiting.
-    pub fn patience(&self, check: &Check) -> Option<Duration> {
+    pub fn extended_timeout(&self, check: &Check) -> Option<Duration> {
         let waited = self.waited.filter(|_| self.responds())?;
         // Whole seconds keep the reason of a timeout constant.
         let doubled = Duration::from_secs(2 * waited.as_secs());
-        Some(doubled.min(LONGEST_PATIENCE).max(least_patience(check)))
+        Some(doubled.min(MAX_EXTENDED_TIMEOUT).max(min_extended_timeout(check)))
     }
 
     fn responds(&self) -> bool {
@@ -320,7 +320,7 @@ impl FollowUp {
             && self.responds()
             && !self.is_recovering;
         (is_due && !std::mem::replace(&mut self.asks_late_response, true))
-            .then(|| FollowUpQuestion::LateResponse { timeout: least_patience(check) })
+            .then(|| FollowUpQuestion::LateResponse { timeout: min_extended_timeout(check) })
     }
 
     /// The kind of the failure, as far as it is known.

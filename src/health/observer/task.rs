@@ -307,7 +307,7 @@ impl<P: Prober> HealthTask<P> {
         for effect in effects {
             match effect {
                 ObserverEffect::Probe { timeout, replaces } => {
-                    let timeout = self.follow_ups.patience(check_key).unwrap_or(timeout);
+                    let timeout = self.follow_ups.extended_timeout(check_key).unwrap_or(timeout);
                     self.wanted.insert(check_key.clone(), ProbeRequest { timeout, replaces });
                 }
                 ObserverEffect::Publish(found) => {
@@ -321,7 +321,7 @@ impl<P: Prober> HealthTask<P> {
     /// Publishes a down vote again if the kind of its failure has changed.
     fn reclassify(&mut self, check_key: &TargetCheck) {
         // Only that probe tells a slow server from a hung one, and the interval may be long.
-        if self.follow_ups.becomes_patient(check_key) {
+        if self.follow_ups.becomes_extended(check_key) {
             self.step(check_key, ObserverEvent::Recheck);
         }
         if let Some(found) = self.follow_ups.current(check_key) {
@@ -362,7 +362,7 @@ impl<P: Prober> HealthTask<P> {
                 others.iter().for_each(|other| self.step(other, ObserverEvent::Shared));
             }
             let mut granted = wanted;
-            if !self.probes.has_room_for_patience() {
+            if !self.probes.has_room_for_extended() {
                 granted.timeout = wanted.timeout.min(assignment.check.timeout);
             }
             let mut together: Vec<ProbedTarget> =
@@ -446,7 +446,7 @@ impl<P: Prober> HealthTask<P> {
         let counted = late_failure.as_ref().unwrap_or(&result);
         self.follow_ups.record(&probed.check, observer.assignment(), observer.is_up(), counted);
         if probed.usual_timeout.is_some() {
-            self.follow_ups.record_patient(&probed.check, &result);
+            self.follow_ups.record_extended(&probed.check, &result);
         }
         self.step(&probed.check, ObserverEvent::Finished(late_failure.unwrap_or(result)));
         self.reclassify(&probed.check);

@@ -96,6 +96,15 @@ pub struct ChangeNote {
 }
 
 impl ChangeNote {
+    /// Stored in place of a message if the change came from a director's `cluster_file`. It is part
+    /// of the stored format, so it must never change.
+    pub const LOAD_MARK: &str = "loaded from `cluster_file`";
+
+    /// True if the change came from a director's file, and not from a command.
+    pub fn is_load(&self) -> bool {
+        self.message.as_deref() == Some(Self::LOAD_MARK)
+    }
+
     /// The note of a change that the agent on `node` makes by itself.
     pub fn automatic(node: &NodeName, source: ChangeSource) -> Self {
         Self { author: "lvs-agent".to_owned(), node: node.clone(), message: None, source }

@@ -35,11 +35,10 @@ fn degraded_director_is_listed_while_reachable() {
 #[test]
 fn copying_standby_is_starting_for_a_while_and_stays_a_warning() {
     let mut world = World::healthy();
-    let degrade = |world: &mut World, reason: String| {
-        let degraded = Degraded::reported(Fitness(500), &reason);
+    let degrade = |world: &mut World, degraded: Degraded| {
         world.node("d2").degraded = [(name("front"), degraded)].into();
     };
-    degrade(&mut world, Penalty::Unsynced.to_string());
+    degrade(&mut world, Degraded::copying());
     assert_eq!(world.alarms(), ["warning director_less_fit front"]);
     let mut status = world.status();
     assert_eq!(starting(&status).unwrap(), "d2 is copying open connections (a few seconds)");
@@ -52,6 +51,7 @@ fn copying_standby_is_starting_for_a_while_and_stays_a_warning() {
     });
     assert_eq!(starting(&status), None);
 
-    degrade(&mut world, format!("{}; track uplink fails", Penalty::Unsynced));
+    let reasons = format!("{}; track uplink fails", Penalty::Unsynced);
+    degrade(&mut world, Degraded::reported(Fitness(500), &reasons));
     assert_eq!(starting(&world.status()), None);
 }

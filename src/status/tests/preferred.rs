@@ -31,7 +31,7 @@ fn note_explains_why_group_is_not_on_preferred() {
         "an administrator moved it away: `lvs-agent switchover front --to d2` moves it back";
     assert_eq!(note(&world), by_hand);
     world.node("d2").moved_off.clear();
-    let degraded = Degraded::reported(Fitness(500), "open connections are not synced yet");
+    let degraded = Degraded::copying();
     world.node("d2").degraded.insert(name("front"), degraded);
     let unsynced = "fitness 500 of 1000, open connections are not synced yet";
     assert_eq!(note(&world), unsynced);

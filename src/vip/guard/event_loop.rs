@@ -570,7 +570,9 @@ impl EventLoop {
                 lvs_base::log_filter::set(&log);
                 self.options.unit_stop_time = unit_stop_time;
             }
-            ToGuard::Bystanders(bystanders) => self.executor.arp.bystanders = bystanders,
+            ToGuard::DuplicateHosts(duplicate_hosts) => {
+                self.executor.arp.duplicate_hosts = duplicate_hosts
+            }
             ToGuard::MayStop => self.retire_to_stop(),
             ToGuard::Leave => {
                 tracing::info!("leaving the cluster; releasing all VIPs");

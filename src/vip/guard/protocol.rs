@@ -163,7 +163,7 @@ pub enum ToGuard {
     ArpFrames { interface: u32, wanted: u16, new_vips: usize },
     /// Machines that answer for a leased address and are no directors, sent on every change.
     /// Fallback mode does not yield to them.
-    Bystanders(BTreeSet<(IpAddr, Mac)>),
+    DuplicateHosts(BTreeSet<(IpAddr, Mac)>),
 }
 
 /// From guard to worker.

@@ -3,7 +3,7 @@
 use super::{
     io::file_record,
     outage::{closed_ports, stranded_clients, takes_vip_down},
-    precedence::{Comparison, FileState, LOADED, Obstacle, Occasion, is_load, last_change},
+    precedence::{Comparison, FileState, Obstacle, Occasion, last_change},
 };
 use crate::{
     admin::{Agent, revise::revise},
@@ -140,7 +140,7 @@ impl ClusterFile {
         let change = Change {
             author: author.to_owned(),
             source,
-            message: Some(LOADED.to_owned()),
+            message: Some(ChangeNote::LOAD_MARK.to_owned()),
             confirm_within: None,
             drain: None,
             guard: TrafficGuard::default(),
@@ -229,7 +229,8 @@ fn unchanged(member: &Member, compared: &Comparison) -> ReloadResponse {
         response.cluster_file = Some(ClusterFileOutcome::Superseded);
         response.superseded_by = last_change(&compared.state).map(|change| {
             let ChangeNote { author, node, source, .. } = &change.note;
-            let how = if is_load(change) { "cluster file".to_owned() } else { source.to_string() };
+            let how =
+                if change.note.is_load() { "cluster file".to_owned() } else { source.to_string() };
             format!("revision {} ({how}, by {author} on {node})", change.number)
         });
         tracing::info!(by = response.superseded_by, "the unedited cluster file is superseded");

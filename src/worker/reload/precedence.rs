@@ -14,9 +14,6 @@ use lvs_model::{
 };
 use std::sync::Arc;
 
-/// The message of a revision that a reload or a start has made.
-pub const LOADED: &str = "loaded from `cluster_file`";
-
 /// The reason for loading a file. Nobody attends a start or a retry, so each holds only until
 /// someone else changes the revision at which it began.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -149,7 +146,8 @@ impl Comparison {
         let known = loaded.map(|loaded| FileVersion { revision: loaded.revision, ..file.clone() });
         let is_pending = self.state.revisions.unconfirmed.is_some();
         // A rollback to this file does not load it, or the rejected one would look like a revert.
-        let is_loaded_again = was_edited || last_change(&self.state).is_some_and(is_load);
+        let is_loaded_again =
+            was_edited || last_change(&self.state).is_some_and(|change| change.note.is_load());
         match (self.result, known) {
             (FileState::InForce, None) if is_pending => self.record.trial = Some(file),
             (FileState::InForce, Some(known)) if !is_loaded_again => self.record.load(known),
@@ -188,7 +186,7 @@ impl Comparison {
 
     fn is_overtaken(&self, since: u64) -> bool {
         changes_after(&self.state, since)
-            .any(|change| !is_load(change) || change.note.node != self.me)
+            .any(|change| !change.note.is_load() || change.note.node != self.me)
     }
 
     /// True if a command has changed the configuration since a director's file last had it, or
@@ -200,7 +198,7 @@ impl Comparison {
         let Ok(then) = self.state.rules_at(since) else { return true };
         let is_taken_back = then == *self.state.rules;
         changes_after(&self.state, since).any(|change| match change.note.source {
-            _ if is_load(change) => false,
+            _ if change.note.is_load() => false,
             ChangeSource::File | ChangeSource::Edit { .. } => !is_taken_back,
             // The edit may build on what a rollback has rejected.
             _ => true,
@@ -219,7 +217,7 @@ fn catch_up(mut record: FileRecord, state: &ClusterState, me: &NodeName) -> File
     }
     for change in changes_after(state, record.loaded_at()) {
         let revision = change.number;
-        if is_load(change)
+        if change.note.is_load()
             && change.note.node == *me
             && let Ok(rules) = state.rules_at(revision)
         {
@@ -249,11 +247,6 @@ fn changes_after(state: &ClusterState, revision: u64) -> impl Iterator<Item = &R
 /// The revision that has made the configuration in force.
 pub fn last_change(state: &ClusterState) -> Option<&Revision> {
     changes_after(state, 0).last()
-}
-
-/// True if the change came from a director's file, and not from a command.
-pub fn is_load(change: &Revision) -> bool {
-    change.note.message.as_deref() == Some(LOADED)
 }
 
 /// True if the cluster has never had a configuration. Labels make revisions too.

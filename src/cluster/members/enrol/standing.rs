@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn only_one_of_two_estranged_members_gives_way() {
+    fn only_one_of_two_members_of_different_clusters_gives_way() {
         let old = state("a", 1, true);
         let rotated = state("a", 2, true);
         assert_eq!(losers(&old, &old), [false, false]);

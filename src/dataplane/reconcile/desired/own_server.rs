@@ -65,9 +65,9 @@ pub(super) fn add_role_ports(input: &DesiredInput<'_>, desired: &mut Desired) {
             let primary = record.and_then(RoleRecord::primary);
             let mut names = service.servers.values().map(|other| RoleOf::server(service, other).1);
             let is_replaced = names.any(|other| other != name && primary == Some(&other));
-            let has_strays = input.roles.has(Role::Director)
+            let is_stale_director = input.roles.has(Role::Director)
                 && record.is_some_and(|record| record.is_stale(&name));
-            let group = rules.vips.get(&service.vip).filter(|_| has_strays);
+            let group = rules.vips.get(&service.vip).filter(|_| is_stale_director);
             for key in service_keys(&input.state, service) {
                 if let ServiceKey::Address { protocol: Protocol::Tcp, address, port: port @ 1.. } =
                     key

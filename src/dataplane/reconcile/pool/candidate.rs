@@ -33,7 +33,7 @@ pub(super) struct Candidate<'a> {
     pub(super) path_fault: Option<&'a Observation>,
     pub(super) reprieve: Option<Reprieve>,
     /// It is down or has no verdict, but passes this director's own probe.
-    pub(super) can_stand_in: bool,
+    pub(super) passes_own_probe: bool,
     /// It must not get clients while it fails, even if no server passes.
     pub(super) is_barred: bool,
     /// Its checks have been slow lately, or have failed briefly.
@@ -45,7 +45,7 @@ pub(super) struct Candidate<'a> {
 impl Candidate<'_> {
     /// Returns true if it is not healthy, but passes a check and could take clients.
     pub(super) fn is_spare(&self) -> bool {
-        self.can_stand_in || (self.class == Class::Idle && self.has_vip)
+        self.passes_own_probe || (self.class == Class::Idle && self.has_vip)
     }
 }
 
@@ -116,7 +116,7 @@ fn classify<'a>(
     };
     let own_pass = own.filter(|own| matches!(own.state, HealthState::Up | HealthState::Suspect));
     // The director's probe may be older than the loss of a role.
-    let can_stand_in = matches!(class, Class::Failed | Class::Unknown)
+    let passes_own_probe = matches!(class, Class::Failed | Class::Unknown)
         && has_vip
         && !service.selects_role(server)
         && own_pass.as_ref().is_some_and(is_current);
@@ -136,7 +136,7 @@ fn classify<'a>(
         failed_at: Duration::from_millis(failed_at_ms),
         path_fault,
         reprieve,
-        can_stand_in,
+        passes_own_probe,
         is_barred: false,
         is_busy: reported.is_busy,
         awaits_first_result,

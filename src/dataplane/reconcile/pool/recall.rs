@@ -17,7 +17,7 @@ pub(super) fn bar_outlasted(evidence: &dyn PoolEvidence, all: &mut [Candidate<'_
     let answers_wrongly = |candidate: &Candidate<'_>| {
         use FailureKind::{Hung, Unhealthy, Unready};
         candidate.class == Class::Failed
-            && !candidate.can_stand_in
+            && !candidate.passes_own_probe
             && matches!(candidate.failure, Some(Unhealthy | Unready | Hung))
     };
     if !all.iter().any(answers_wrongly) {

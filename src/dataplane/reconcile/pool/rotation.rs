@@ -93,7 +93,8 @@ impl<'a> RotationDraft<'a> {
         let mut members: Vec<_> =
             candidates.iter().filter(|candidate| clients.can_use(candidate.server)).collect();
         let trusts_own_probes = members.iter().any(|member| {
-            member.can_stand_in || (member.class == Class::Healthy && member.path_fault.is_none())
+            member.passes_own_probe
+                || (member.class == Class::Healthy && member.path_fault.is_none())
         });
         let counts_as_healthy =
             |class| class == Class::Healthy || (class == Class::Unreachable && !trusts_own_probes);
@@ -191,7 +192,7 @@ impl<'a> RotationDraft<'a> {
         let mut found = by_kind.into_iter().find(|found| !found.is_empty()).unwrap_or_default();
         // While any server passes, none that says "not me" gets clients.
         if self.members.iter().any(|member| member.is_spare()) {
-            found.retain(|member| member.can_stand_in);
+            found.retain(|member| member.passes_own_probe);
         }
         prefer_regular(found)
     }
@@ -209,7 +210,7 @@ impl<'a> RotationDraft<'a> {
         found.sort_by_cached_key(|member| {
             (
                 member.class != Class::Idle,
-                !member.can_stand_in,
+                !member.passes_own_probe,
                 // Dead servers are all alike.
                 member.failure.map_or(FailureKind::Stopped, |kind| kind.min(FailureKind::Stopped)),
                 member.server.backup,

@@ -17,7 +17,7 @@ use std::{path::PathBuf, sync::Arc};
 use tokio::task::JoinHandle;
 
 mod input_changes;
-mod refusals;
+mod rejected_steps;
 
 /// Only a hang reaches this timeout.
 const TIMEOUT: Duration = Duration::from_secs(20);

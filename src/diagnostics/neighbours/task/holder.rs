@@ -1,10 +1,10 @@
 //! Checks the gateways' caches for this node's VIPs, re-announces the VIPs while neighbours
-//! disagree, logs disagreements, and tells the guard of bystanders.
+//! disagree, logs disagreements, and tells the guard of duplicate hosts.
 
 use super::inputs::{NeighbourInputs, update_report};
 use crate::neighbours::{
-    bystanders,
     disagreement::{self, Disagreement, DisagreementKind},
+    duplicate_hosts,
     gateway_caches::{BatchResults, CacheEntry, GatewayCaches, HeldVips, VipBatch},
     io::echo,
     partitions::Partitions,
@@ -48,9 +48,9 @@ async fn run_loop(
     let mut caches = GatewayCaches::default();
     let mut logged = BTreeMap::new();
     let mut partitions = Partitions::default();
-    let mut known_bystanders = BTreeSet::new();
+    let mut known_duplicate_hosts = BTreeSet::new();
     // The guard may still have those of an earlier worker.
-    inputs.guard.bystanders(BTreeSet::new())?;
+    inputs.guard.duplicate_hosts(BTreeSet::new())?;
     loop {
         let (state, view) = inputs.snapshot();
         let held = held(&inputs.me, &state, &view);
@@ -66,10 +66,11 @@ async fn run_loop(
         }
         update_report(&out, |report| report.stale = caches.reported());
         let found = disagreement::reported(&state, &view);
-        let bystanders = bystanders::updated(&known_bystanders, &found, &state, &view);
-        if bystanders != known_bystanders {
-            inputs.guard.bystanders(bystanders.clone())?;
-            known_bystanders = bystanders;
+        let duplicate_hosts =
+            duplicate_hosts::updated(&known_duplicate_hosts, &found, &state, &view);
+        if duplicate_hosts != known_duplicate_hosts {
+            inputs.guard.duplicate_hosts(duplicate_hosts.clone())?;
+            known_duplicate_hosts = duplicate_hosts;
         }
         let found = found.into_iter().filter(|found| is_held.contains(&found.group));
         let found: Vec<Disagreement> = found.filter(|found| found.holder == inputs.me).collect();

@@ -74,7 +74,7 @@ fn passed() -> Cause {
     Cause::Passed("200".to_owned())
 }
 
-const LATE: FollowUpQuestion = FollowUpQuestion::LateResponse { timeout: PATIENCE };
+const LATE: FollowUpQuestion = FollowUpQuestion::LateResponse { timeout: EXTENDED_TIMEOUT };
 const ONCE: FollowUpQuestion = FollowUpQuestion::Reach { attempts: 1 };
 const RETURN: FollowUpQuestion = FollowUpQuestion::Reach { attempts: RETURN_ATTEMPTS };
 
@@ -92,10 +92,10 @@ fn response_from_the_service_port_needs_no_question() {
 }
 
 #[test]
-fn slow_server_is_hung_once_a_patient_probe_fails() {
+fn slow_server_is_hung_once_an_extended_probe_fails() {
     let mut rig = Rig::direct();
     assert_eq!((rig.fails(timeout()), rig.kind()), (vec![], Slow));
-    assert_eq!(rig.0.patience(&rig.1.check), Some(2 * PATIENCE));
+    assert_eq!(rig.0.extended_timeout(&rig.1.check), Some(2 * EXTENDED_TIMEOUT));
     rig.responds_late(ProbeOutcome::Failed, timeout());
     assert_eq!((rig.fails(timeout()), rig.kind()), (vec![], Hung));
     rig.responds_late(ProbeOutcome::Passed, passed());
@@ -108,7 +108,7 @@ fn full_backlog_is_slowness_if_the_machine_responds() {
     assert_eq!((rig.fails(unconnected(timeout())), rig.kind()), (vec![ONCE], Silent));
     assert_eq!((rig.reaches(Reach::Host), rig.kind()), (vec![LATE], Slow));
     assert_eq!(rig.fails(unconnected(timeout())), [ONCE], "one longer probe at a time");
-    assert_eq!(rig.0.patience(&rig.1.check), None);
+    assert_eq!(rig.0.extended_timeout(&rig.1.check), None);
 }
 
 #[test]

@@ -37,14 +37,14 @@ struct FollowUpEntry {
     assignment: Shared<Assignment>,
     /// The check's last observation, if that is a down vote.
     down: Option<Observation>,
-    has_been_patient: bool,
+    has_been_extended: bool,
     is_overloaded: bool,
 }
 
 impl FollowUpEntry {
     /// The probes that confirm a failure keep their timeout, so that no vote is delayed.
-    fn patience(&self) -> Option<Duration> {
-        self.down.as_ref().and(self.follow_up.patience(&self.assignment.check))
+    fn extended_timeout(&self) -> Option<Duration> {
+        self.down.as_ref().and(self.follow_up.extended_timeout(&self.assignment.check))
     }
 
     fn classified(&self) -> Option<Observation> {
@@ -92,7 +92,7 @@ impl<P: Prober> FollowUps<P> {
                 follow_up: FollowUp::new(was_up),
                 assignment,
                 down: None,
-                has_been_patient: false,
+                has_been_extended: false,
                 is_overloaded: false,
             };
             self.entries.insert(check.clone(), entry);
@@ -104,10 +104,10 @@ impl<P: Prober> FollowUps<P> {
         self.ask((check, number), questions);
     }
 
-    /// See [`FollowUp::record_patient`].
-    pub fn record_patient(&mut self, check: &TargetCheck, result: &ProbeResult) {
+    /// See [`FollowUp::record_extended`].
+    pub fn record_extended(&mut self, check: &TargetCheck, result: &ProbeResult) {
         if let Some(entry) = self.entries.get_mut(check) {
-            entry.follow_up.record_patient(result, &entry.assignment.check);
+            entry.follow_up.record_extended(result, &entry.assignment.check);
         }
     }
 
@@ -118,15 +118,15 @@ impl<P: Prober> FollowUps<P> {
         }
     }
 
-    /// The timeout of the check's next probe, if that is to be patient.
-    pub fn patience(&self, check: &TargetCheck) -> Option<Duration> {
-        self.entries.get(check)?.patience()
+    /// The timeout of the check's next probe, if that is to be extended.
+    pub fn extended_timeout(&self, check: &TargetCheck) -> Option<Duration> {
+        self.entries.get(check)?.extended_timeout()
     }
 
-    /// Returns true once, when the check first needs a patient probe.
-    pub fn becomes_patient(&mut self, check: &TargetCheck) -> bool {
+    /// Returns true once, when the check first needs an extended probe.
+    pub fn becomes_extended(&mut self, check: &TargetCheck) -> bool {
         let Some(entry) = self.entries.get_mut(check) else { return false };
-        entry.patience().is_some() && !std::mem::replace(&mut entry.has_been_patient, true)
+        entry.extended_timeout().is_some() && !std::mem::replace(&mut entry.has_been_extended, true)
     }
 
     /// Records an observation of the check, and adds the kind of failure to a down vote.

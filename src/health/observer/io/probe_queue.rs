@@ -70,8 +70,8 @@ impl<P: Prober> ProbeQueue<P> {
         self.start();
     }
 
-    /// Patient probes take seconds, so they must leave half of the limit to the others.
-    pub fn has_room_for_patience(&self) -> bool {
+    /// Extended probes take seconds, so they must leave half of the limit to the others.
+    pub fn has_room_for_extended(&self) -> bool {
         self.in_flight.len() + self.waiting.len() < self.limit / 2
     }
 

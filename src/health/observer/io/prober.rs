@@ -131,12 +131,12 @@ pub struct ProbedTarget {
     pub number: u64,
     /// The in-path check to run if the probe passes.
     pub in_path: Option<ServerInPath>,
-    /// The check's own timeout, if the probe is patient and waits longer.
+    /// The check's own timeout, if the probe is extended and waits longer.
     pub usual_timeout: Option<Duration>,
 }
 
 impl ProbedTarget {
-    /// The failure that a patient probe counts as if it has passed too late.
+    /// The failure that an extended probe counts as if it has passed too late.
     pub fn late_failure(&self, result: &ProbeResult) -> Option<ProbeResult> {
         let timeout = self.usual_timeout?;
         if result.outcome != ProbeOutcome::Passed || result.took <= timeout {

@@ -79,7 +79,7 @@ pub struct ArpWatch {
     /// MACs of all local interfaces. One may be on the LAN of another and answer for its addresses.
     pub own_macs: Vec<Mac>,
     /// The machines whose claim to an address does not count.
-    pub bystanders: BTreeSet<(IpAddr, Mac)>,
+    pub duplicate_hosts: BTreeSet<(IpAddr, Mac)>,
 }
 
 #[derive(Debug)]
@@ -267,7 +267,7 @@ impl ArpWatch {
         for (key, listener) in &mut self.open {
             let Some(vips) = interest.get(&key.0) else { continue };
             for _ in 0..MAX_FRAMES {
-                match listener.next(&self.own_macs, &self.bystanders) {
+                match listener.next(&self.own_macs, &self.duplicate_hosts) {
                     Ok(Some(ForeignFrame { sender, about, question })) => {
                         listener.solicitor.heard(sender.filter(|host| !vips.contains_key(host)));
                         match about {
@@ -423,8 +423,8 @@ impl ArpListener {
             return Ok(Sending::Sent);
         };
         let own = if vip.is_ipv6() { self.known_hosts.own(interface, vip) } else { None };
-        let is_stand_in = own.map(IpAddr::V6) == Some(vip);
-        if reports_silence && !is_stand_in {
+        let probes_itself = own.map(IpAddr::V6) == Some(vip);
+        if reports_silence && !probes_itself {
             log_silence(interface, vip);
         }
         for host in hosts {
@@ -455,7 +455,7 @@ impl ArpListener {
     fn next(
         &self,
         own_macs: &[Mac],
-        bystanders: &BTreeSet<(IpAddr, Mac)>,
+        duplicate_hosts: &BTreeSet<(IpAddr, Mac)>,
     ) -> io::Result<Option<ForeignFrame>> {
         let mut frame = [0; nd::FRAME_BYTES];
         let read = self.socket.try_io(Interest::READABLE, |socket| (&**socket).read(&mut frame))?;
@@ -472,7 +472,7 @@ impl ArpListener {
             return Ok(None);
         }
         let sender = arp::sender(frame).map(|(address, _)| IpAddr::V4(address));
-        let seen = seen.filter(|(vip, mac, _)| !bystanders.contains(&(*vip, *mac)));
+        let seen = seen.filter(|(vip, mac, _)| !duplicate_hosts.contains(&(*vip, *mac)));
         Ok(Some(ForeignFrame {
             sender: sender.or_else(|| nd::source(frame).map(IpAddr::V6)),
             about: seen.map(|(vip, _, what)| (vip, what)),

@@ -244,9 +244,12 @@ impl GuardHandle {
         self.send(ToGuard::Announce(groups))
     }
 
-    /// See [`ToGuard::Bystanders`].
-    pub fn bystanders(&self, bystanders: BTreeSet<(IpAddr, Mac)>) -> Result<(), GuardGone> {
-        self.send(ToGuard::Bystanders(bystanders))
+    /// See [`ToGuard::DuplicateHosts`].
+    pub fn duplicate_hosts(
+        &self,
+        duplicate_hosts: BTreeSet<(IpAddr, Mac)>,
+    ) -> Result<(), GuardGone> {
+        self.send(ToGuard::DuplicateHosts(duplicate_hosts))
     }
 
     /// Hands a held group to another director, if that one can take it.

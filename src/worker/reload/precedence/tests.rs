@@ -52,7 +52,11 @@ pub(super) fn commit(state: &mut ClusterState, number: u16, by: By) {
         note.source = ChangeSource::Rollback { to: state.revision - 1 };
     }
     if let By::Load(index) = by {
-        note = ChangeNote { node: director(index), message: Some(LOADED.to_owned()), ..note };
+        note = ChangeNote {
+            node: director(index),
+            message: Some(ChangeNote::LOAD_MARK.to_owned()),
+            ..note
+        };
     }
     let rules = (&*state.rules, &version(number));
     let mut revise = Revise::new(state.revision, rules, note, state.level).unwrap();

@@ -10,9 +10,9 @@ use lvs_model::{Mac, VipGroup, state::ClusterState};
 use std::{collections::BTreeSet, net::IpAddr};
 
 /// Keeps the message to the guard small.
-const MAX_BYSTANDERS: usize = 1024;
+const MAX_DUPLICATE_HOSTS: usize = 1024;
 
-/// `known` with the bystanders in `found`. One stays when its reports end, as they do with the
+/// `known` with the duplicate hosts in `found`. One stays when its reports end, as they do with the
 /// holder. One real server's word is not enough.
 pub fn updated(
     known: &BTreeSet<(IpAddr, Mac)>,
@@ -20,12 +20,12 @@ pub fn updated(
     state: &ClusterState,
     view: &ClusterView,
 ) -> BTreeSet<(IpAddr, Mac)> {
-    let mut bystanders = known.clone();
+    let mut duplicate_hosts = known.clone();
     for Disagreement { kind, addresses, seen_by, .. } in found {
         if let DisagreementKind::OtherHost { mac, holder_too: true, .. } = kind
             && (seen_by.len() > 1 || seen_by.iter().any(|node| state.is_director(node)))
         {
-            bystanders.extend(addresses.iter().map(|address| (*address, *mac)));
+            duplicate_hosts.extend(addresses.iter().map(|address| (*address, *mac)));
         }
     }
     let is_leased = |address: &IpAddr| {
@@ -33,8 +33,8 @@ pub fn updated(
         state.rules.vips.values().any(has_it)
     };
     let is_director = |mac: Mac| owner(view, mac).is_some_and(|(node, _)| state.is_director(node));
-    bystanders.retain(|(address, mac)| is_leased(address) && !is_director(*mac));
-    bystanders.into_iter().take(MAX_BYSTANDERS).collect()
+    duplicate_hosts.retain(|(address, mac)| is_leased(address) && !is_director(*mac));
+    duplicate_hosts.into_iter().take(MAX_DUPLICATE_HOSTS).collect()
 }
 
 #[cfg(test)]
@@ -51,7 +51,7 @@ mod tests {
         state::fixture::{host, name},
     };
 
-    /// The bystanders after `node` has seen these MAC addresses answer. d1 has 11, and d2 has 12.
+    /// The duplicate_hosts after `node` has seen these MAC addresses answer. d1 has 11, and d2 has 12.
     fn after(node: &str, macs: &[u8]) -> BTreeSet<(IpAddr, Mac)> {
         let (state, mut view) = world();
         let peer = view.nodes.get_mut(&name::<NodeName>(node)).unwrap();
