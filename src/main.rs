@@ -10,8 +10,9 @@ use lvs_base::{
     },
 };
 use lvs_cli::{CliCommand, CommandFailure, Exit, LogArgs};
+use lvs_config::AgentConfig;
 use lvs_health::{restrict_check_files, script_runner};
-use lvs_model::{Role, bgp::DAEMON_GROUPS, config::AgentConfig, guard_addr};
+use lvs_model::{Role, bgp::DAEMON_GROUPS, guard_addr};
 use lvs_vip::guard::{
     self, GuardOptions, RunnerCommand, RunnerNeed, SdNotify, ServiceManager, WorkerCommand,
 };

@@ -2,7 +2,7 @@
 //! director holds all groups and two others vote.
 
 use lvs_base::clock::BootInstant;
-use lvs_dataplane::kernel::fence::Packets;
+use lvs_kernel::fence::Packets;
 use lvs_model::{LeaseMembership, MembershipId, NodeId, TimingProfile, VipGroup, VrrpPriority};
 use lvs_vip::{
     guard::{GroupEvent, Groups, GuardEffect, Moment, protocol::GroupSpec},

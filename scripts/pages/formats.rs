@@ -31,7 +31,7 @@ const FORMATS: [Format; 2] = [
         name: "agent.toml",
         about: "configuration of one node of an lvs-agent cluster",
         sources: &["docs/agent-config.md"],
-        file: Some(lvs_model::config::agent::DEFAULT_FILE),
+        file: Some(lvs_config::agent::DEFAULT_FILE),
         example: None,
     },
     Format {

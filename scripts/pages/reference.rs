@@ -13,7 +13,7 @@ mod metrics;
 use super::workspace_root;
 use anyhow::{Context, Result};
 use clap::CommandFactory;
-use lvs_model::config::schema::{agent_sections, check_sections, cluster_sections};
+use lvs_config::schema::{agent_sections, check_sections, cluster_sections};
 use std::{env, fs};
 
 const END: &str = "<!-- End of the generated part. -->\n";

@@ -1,7 +1,7 @@
 //! Turns the results of a director's probes through its own VIPs into faults.
 
 use lvs_base::clock::BootInstant;
-use lvs_diagnostics::{ClientWatch, ConnectionSample, Members};
+use lvs_host::{ClientWatch, ConnectionSample, Members};
 use lvs_model::{Clients, Fitness, Penalty, Protocol, ServiceName, VipName};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -174,7 +174,7 @@ impl Forwarding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_diagnostics::fixture::Table;
+    use lvs_host::fixture::Table;
     use lvs_model::state::fixture::{host, name};
 
     /// Probes once a second. `+` is answered and `-` is not. With `w` and `W` likewise, but the way

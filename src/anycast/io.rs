@@ -6,12 +6,12 @@ use super::{
     proc_sockets,
     sessions::{BGP_PORT, Sockets},
 };
-use lvs_dataplane::kernel::io::{
+use lvs_host::HostFacts;
+use lvs_kernel::io::{
     PacketSocket,
     address::{InstalledAddress, interface_index},
     is_own, link_address, read_proc_table, read_tcp_tables, tcp_sockets,
 };
-use lvs_diagnostics::HostFacts;
 use lvs_model::{
     Mac,
     bgp::{PROBE_INTERFACE, SERVING_INTERFACE},

@@ -2,12 +2,12 @@
 
 use lvs_base::clock::BootInstant;
 use lvs_cluster::directors::Unable;
-use lvs_dataplane::reconcile::{Decision, OutReason, Presence};
 use lvs_director::{PolicyInputs, not_ready_reason};
 use lvs_model::{
     Degraded, DegradedGroups, Fitness, GroupMode, Holding, Service, VipGroup, VipName,
     state::ClusterState,
 };
+use lvs_reconcile::{Decision, OutReason, Presence};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// The time for which a starting director waits for servers that have no result yet.

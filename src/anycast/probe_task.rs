@@ -15,16 +15,15 @@ use lvs_base::{
     tasks::send_if_changed,
 };
 use lvs_cluster::gossip::ClusterView;
-use lvs_dataplane::kernel::io::{PacketSocket, address::InstalledAddress};
-use lvs_diagnostics::{
-    ConnectionSample, Members, ProbeMode, TableHistory, Unprobed, endpoints, healthy_servers,
-    read_table,
-};
+use lvs_config::AgentConfig;
 use lvs_health::path_probe::{IngressProber, ProbeDestination, Segment, source};
+use lvs_host::{ConnectionSample, Members, TableHistory, read_table};
+use lvs_kernel::io::{PacketSocket, address::InstalledAddress};
 use lvs_model::{
-    ForwardMethod, Listener, Protocol, Service, VipName, config::AgentConfig, shared::Shared,
-    state::ClusterState, verdict::stable_hash,
+    ForwardMethod, Listener, Protocol, Service, VipName, shared::Shared, state::ClusterState,
+    verdict::stable_hash,
 };
+use lvs_probes::{ProbeMode, Unprobed, endpoints, healthy_servers};
 use std::{
     collections::BTreeSet,
     io,

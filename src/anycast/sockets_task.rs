@@ -11,7 +11,7 @@ use lvs_base::{
     budget::CpuBudget,
     tasks::{blocking, cpu_time_of},
 };
-use lvs_dataplane::kernel::io::tcp_sockets::{self, TcpSocket};
+use lvs_kernel::io::{tcp_sockets, tcp_sockets::TcpSocket};
 use std::{io, time::Duration};
 use tokio::{
     sync::watch,

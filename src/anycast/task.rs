@@ -23,16 +23,16 @@ use lvs_cluster::{
     directors::{Directors, Unable},
     gossip::ClusterView,
 };
-use lvs_dataplane::kernel::io::{
+use lvs_config::AgentConfig;
+use lvs_host::{ConditionBoard, HostFacts};
+use lvs_kernel::io::{
     Arrivals, BgpAddresses, RouteChoice,
     address::{AddressError, Addresses},
     bgp_addresses, set_bgp_addresses,
 };
-use lvs_diagnostics::{ConditionBoard, HostFacts};
 use lvs_model::{
     Fault, NodeName, Penalties, Penalty, VipName,
     bgp::{Announcement, Evidence, Route},
-    config::AgentConfig,
     state::ClusterState,
 };
 use std::{

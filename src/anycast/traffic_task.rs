@@ -9,12 +9,12 @@ use lvs_base::{
     clock::{BootClock, Clock},
     tasks::{send_if_changed, sleep_until_some},
 };
-use lvs_dataplane::kernel::io::{
+use lvs_health::path_probe::{address_towards, source};
+use lvs_host::HostFacts;
+use lvs_kernel::io::{
     Arrivals, PacketSocket,
     address::{Addresses, InstalledAddress},
 };
-use lvs_diagnostics::HostFacts;
-use lvs_health::path_probe::{address_towards, source};
 use lvs_model::{ForwardMethod, bgp::Route};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,6 +1,10 @@
 //! The options of a configuration change, and reports on its effect.
 
-use crate::{access::Author, describe, error::AdminError};
+use crate::{
+    access::Author,
+    error::AdminError,
+    removal::{self, Removal, RemovalKind},
+};
 use lvs_base::text::characters::is_unsafe;
 use lvs_model::{
     Claim, DurationText, ForwardMethod, ServerName, ServiceName,
@@ -211,9 +215,9 @@ impl TrafficEffect {
         let mut listed: Vec<_> = self.removed.iter().filter(|one| is_listed(one)).collect();
         listed.sort_by_key(|removal| removal.kind == RemovalKind::Server);
         let more = listed.len().saturating_sub(NAMED);
-        let mut lines: Vec<_> = listed.into_iter().take(NAMED).map(describe::removal).collect();
+        let mut lines: Vec<_> = listed.into_iter().take(NAMED).map(removal::removal).collect();
         lines.extend((more > 0).then(|| format!("... and {more} more")));
-        lines.extend(describe::at_rollback(&self.emptied_by_rollback));
+        lines.extend(removal::at_rollback(&self.emptied_by_rollback));
         lines
     }
 
@@ -239,62 +243,6 @@ impl TrafficEffect {
         }
         self
     }
-}
-
-/// A part of the configuration that stops serving.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
-pub struct Removal {
-    pub kind: RemovalKind,
-    /// `SERVICE/SERVER` for a server.
-    pub name: String,
-    /// Null if a director did not respond, and for a VIP without services.
-    pub open_connections: Option<u64>,
-    /// False only if no client has used it in the last minutes.
-    pub has_traffic: bool,
-    /// A server keeps its connections for this many seconds.
-    pub drain_s: Option<u64>,
-    /// The addresses that a VIP group loses, or at which a service loses its servers while it
-    /// keeps them at others. Empty from older agents.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub addresses: Vec<std::net::IpAddr>,
-    /// The server stays, with a method of forwarding that its open connections do not have.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub changes_method: bool,
-    /// The configuration omits it, and `prune` allows that or no client uses it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_accepted: bool,
-}
-
-impl Removal {
-    /// True for a service that loses its last server, and for a service or VIP in use that stops.
-    pub fn is_outage(&self) -> bool {
-        match self.kind {
-            RemovalKind::AllServers => !self.is_accepted,
-            RemovalKind::Vip | RemovalKind::Service => !self.is_accepted && self.has_traffic,
-            RemovalKind::Server => false,
-        }
-    }
-
-    fn is_warned_of(&self) -> bool {
-        // The second that `leave` allows is too short for a long connection.
-        let ends_connections =
-            self.drain_s.is_none_or(|seconds| seconds <= 1) && self.open_connections != Some(0);
-        !self.is_accepted && (self.kind != RemovalKind::Server || ends_connections)
-    }
-}
-
-/// The kind of a [`Removal`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "kebab-case")]
-pub enum RemovalKind {
-    /// Addresses of a VIP group.
-    Vip,
-    /// Addresses or ports of a service.
-    Service,
-    /// All servers of a service that remains, or all that are in rotation.
-    AllServers,
-    /// One server of a service that remains.
-    Server,
 }
 
 /// The progress of a revision through the cluster.

@@ -25,11 +25,10 @@ use crate::{
 };
 use connect::AgentEndpoint;
 use hyper::{Method, body::Bytes};
-use lvs_dataplane::kernel::WantedConnections;
+use lvs_config::cluster::MAX_FILE_BYTES;
 use lvs_events::EventHistory;
-use lvs_model::{
-    IdentityName, NodeName, Roles, ServiceName, TokenId, VipName, config::cluster::MAX_FILE_BYTES,
-};
+use lvs_kernel::WantedConnections;
+use lvs_model::{IdentityName, NodeName, Roles, ServiceName, TokenId, VipName};
 use serde::{Serialize, de::DeserializeOwned};
 use std::{fmt::Display, path::PathBuf, time::Duration};
 use tokio::time::timeout;

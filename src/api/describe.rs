@@ -2,17 +2,16 @@
 
 mod names;
 mod overrides;
-mod removals;
 mod servers;
 mod starting;
 mod times;
 mod traffic;
 mod vips;
 
+pub use crate::removal::{at_rollback, connections, removal};
 pub use crate::status::weight;
 pub use names::by_name;
 pub use overrides::{halted, slow_start, weight_override};
-pub use removals::{at_rollback, connections, removal};
 pub use servers::down_reason;
 pub use starting::starting;
 pub use times::{age, date, day, for_duration, timestamp};

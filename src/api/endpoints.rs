@@ -35,7 +35,7 @@ use axum::{
 use config::RulesAdmin;
 use http_body_util::BodyExt;
 use lifecycle::LifecycleAdmin;
-use lvs_model::config::Share;
+use lvs_config::Share;
 use machines::MachinesAdmin;
 use members::MembersAdmin;
 use security::SecurityAdmin;

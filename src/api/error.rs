@@ -2,10 +2,8 @@
 
 use futures_util::future::BoxFuture;
 use lvs_base::errors::with_sources;
-use lvs_model::{
-    config::{Problems, cluster::EditError},
-    state::{CommandRefusal, RevisionError, StandingRefusal},
-};
+use lvs_config::{Problems, cluster::EditError};
+use lvs_model::state::{CommandRefusal, RevisionError, StandingRefusal};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -3,8 +3,8 @@
 use crate::{ClientError, InputError, UNCONFIRMED};
 use lvs_base::errors::with_sources;
 use lvs_cluster::members::IdentityError;
-use lvs_dataplane::kernel::{DataPlaneError, io::process_control::ProcessListError};
-use lvs_model::config::{LoadError, Problems};
+use lvs_config::{LoadError, Problems};
+use lvs_kernel::{DataPlaneError, io::process_control::ProcessListError};
 use std::{io::ErrorKind, process::ExitCode};
 
 /// Declares [`Exit`] with the texts of `--help` and docs/exit-codes.md.

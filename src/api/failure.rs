@@ -7,7 +7,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
-use lvs_model::config::Problems;
+use lvs_config::Problems;
 
 /// An error may quote a name or a value of any length.
 const MAX_LINE_BYTES: usize = 16 << 10;

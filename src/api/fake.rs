@@ -20,12 +20,12 @@ use crate::{
 use futures_util::future::BoxFuture;
 use lvs_base::clock::{BootClock, Clock};
 use lvs_cluster::members::Backup;
-use lvs_dataplane::kernel::WantedConnections;
+use lvs_config::cluster::SingleEdit;
 use lvs_events::EventHistory;
+use lvs_kernel::WantedConnections;
 use lvs_model::{
     Access, IdentityName, KeyId, Level, Maintenance, NodeId, NodeName, Role, Roles, ServiceName,
     TimingProfile, TokenId, VipName,
-    config::cluster::SingleEdit,
     shared::Shared,
     state::{
         ChangeNote, ClusterState, Command, CommandRefusal, Revise, Revisions, RuleSet,
@@ -237,7 +237,7 @@ impl RulesAdmin for Fake {
             Ok(ApplyResponse {
                 revision,
                 changed,
-                changes: lvs_model::state::diff(&before, &after),
+                changes: lvs_config::diff(&before, &after),
                 warnings: Vec::new(),
                 notes: Vec::new(),
                 traffic: TrafficEffect::default(),

@@ -2,7 +2,7 @@
 
 use crate::FurtherFile;
 use lvs_base::{errors::with_sources, text::Format};
-use lvs_model::config::{Files, Problems, cluster::MAX_FILE_BYTES, decode_file, read_bytes};
+use lvs_config::{Files, Problems, cluster::MAX_FILE_BYTES, decode_file, read_bytes};
 use std::{
     fs::{self, File},
     io,

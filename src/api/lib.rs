@@ -5,7 +5,7 @@
 //! - `status`, `verification`: the responses of `status` and `verify`.
 //! - `explain`, `describe`: the sentences of `explain`, and phrases that other views share.
 //! - `route`, `openapi`: entries of the route table, and the document generated from it.
-//! - `change`: the options of a configuration change, and reports on its effect.
+//! - `change`, `removal`: the options of a configuration change, and reports on its effect.
 //! - `server`, `socket`: the local listener. `remote`, `connection_limit`: the TLS listener.
 //! - `access`: authentication and authorisation.
 //! - `readers`, `pace`: the limits on the work that read-only clients cause.
@@ -36,6 +36,7 @@ mod openapi;
 mod pace;
 mod readers;
 mod remote;
+mod removal;
 mod route;
 mod server;
 mod socket;
@@ -44,8 +45,8 @@ pub mod verification;
 
 pub use access::{Authoriser, RemoteAdmin};
 pub use change::{
-    Change, ChangeOptions, PendingPart, ProbeResult, Removal, RemovalKind, Rollout, ServerProbe,
-    ServiceProbe, ServiceProbes, TrafficEffect, TrafficGuard,
+    Change, ChangeOptions, PendingPart, ProbeResult, Rollout, ServerProbe, ServiceProbe,
+    ServiceProbes, TrafficEffect, TrafficGuard,
 };
 pub use client::{Client, ClientError, RemoteAgent};
 pub use connection_limit::ConnectionLimit;
@@ -61,6 +62,7 @@ pub use input::{ClusterFiles, InputError, input_file};
 pub use limits::{CHANGE_DEADLINE, JOIN_DEADLINE, MAX_REQUEST_BYTES, MAX_RESPONSE_BYTES};
 pub use pace::Pace;
 pub use remote::serve_remote;
+pub use removal::{Removal, RemovalKind};
 pub use server::serve;
 pub use socket::{AdminListener, BindError, GroupError, SocketReaders};
-pub use status::Status;
+pub use status::{MaintenanceStatus, Status};

@@ -1,6 +1,6 @@
 //! Timeouts and size limits that the client and the server share.
 
-use lvs_model::config::{Share, cluster::MAX_FILE_BYTES};
+use lvs_config::{Share, cluster::MAX_FILE_BYTES};
 use std::time::Duration;
 
 /// Maximum request body: the largest cluster file fits, JSON-escaped. Smaller in tests, which send

@@ -17,7 +17,7 @@ use axum::{
 };
 use http_body_util::BodyExt;
 use lvs_base::clock::process_cpu_us;
-use lvs_model::config::Share;
+use lvs_config::Share;
 use std::{
     sync::{Arc, Mutex, PoisonError},
     time::Duration,

@@ -15,7 +15,7 @@ use hyper_util::{
     rt::{TokioIo, TokioTimer},
     service::TowerToHyperService,
 };
-use lvs_model::config::cluster::MAX_VIPS;
+use lvs_config::cluster::MAX_VIPS;
 use std::{sync::Arc, time::Duration};
 use tokio::{
     net::UnixStream,

@@ -13,8 +13,8 @@ mod vrrp;
 pub use bgp::BgpDirector;
 pub use rating::{Rating, Ratings};
 pub use services::{
-    LocalView, ObservationStatus, PoolCounts, Rotation, ServerStatus, ServiceStatus, VerdictStatus,
-    VipProbeState, VipProbeStatus, VoteStatus, weight,
+    LocalView, MaintenanceStatus, ObservationStatus, PoolCounts, Rotation, ServerStatus,
+    ServiceStatus, VerdictStatus, VipProbeState, VipProbeStatus, VoteStatus, weight,
 };
 pub use traffic::{DirectorTraffic, Traffic};
 pub use vrrp::{VrrpRouterStatus, VrrpState, VrrpStatus};

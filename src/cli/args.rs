@@ -323,7 +323,7 @@ pub struct LogArgs {
         env = "LVS_AGENT_LOG",
         hide_env_values = true,
         value_name = "FILTER",
-        value_parser = lvs_model::config::agent::log_filter
+        value_parser = lvs_config::agent::log_filter
     )]
     pub log: Option<String>,
     /// Log format.
@@ -351,7 +351,7 @@ impl LogArgs {
 impl Args {
     /// Returns the path of agent.toml.
     pub fn config_path(&self) -> PathBuf {
-        self.config.clone().unwrap_or_else(|| lvs_model::config::agent::DEFAULT_FILE.into())
+        self.config.clone().unwrap_or_else(|| lvs_config::agent::DEFAULT_FILE.into())
     }
 
     /// Returns the arguments with which the guard starts the child `process`.

@@ -61,7 +61,7 @@ use super::{
     terminal,
 };
 use lvs_api::{AdminError, Client, ClusterFiles, Status, input_file};
-use lvs_model::config::{
+use lvs_config::{
     LoadError,
     agent::{DEFAULT_DATA_DIR, DEFAULT_SOCKET},
     load_agent,

@@ -17,11 +17,14 @@ const QUIET: &str = "openraft=off,chitchat=warn,chitchat::state=error,netlink_pr
 
 /// Filters may name a component as `lvs_agent::COMPONENT`, whichever crate it lives in. Released
 /// configuration files use these names, so they must not change. One may have several modules.
-const COMPONENTS: [(&str, &str); 33] = [
+const COMPONENTS: [(&str, &str); 36] = [
     ("agent", "lvs_anycast"),
     ("agent", "lvs_director"),
     ("agent", "lvs_diagnostics"),
     ("agent", "lvs_handover"),
+    ("agent", "lvs_host"),
+    ("agent", "lvs_probes"),
+    ("agent", "lvs_cluster::replica"),
     ("agent", "lvs_queries"),
     ("agent", "lvs_status"),
     ("agent", "lvs_worker"),
@@ -29,19 +32,19 @@ const COMPONENTS: [(&str, &str); 33] = [
     ("base", "lvs_base"),
     ("cli", "lvs_cli"),
     ("clock", "lvs_base::clock"),
-    ("config", "lvs_model::config"),
+    ("config", "lvs_config"),
     ("events", "lvs_events"),
     ("gossip", "lvs_cluster::gossip"),
     ("guard", "lvs_vip::guard"),
     ("health", "lvs_health"),
     ("in_path", "lvs_health::path_probe"),
-    ("kernel", "lvs_dataplane::kernel"),
+    ("kernel", "lvs_kernel"),
     ("link", "lvs_transport"),
     ("members", "lvs_cluster::members"),
-    ("neighbours", "lvs_diagnostics::neighbours"),
+    ("neighbours", "lvs_probes::neighbours"),
     ("peers", "lvs_cluster::rpc"),
     ("raft", "lvs_cluster::raft"),
-    ("reconcile", "lvs_dataplane::reconcile"),
+    ("reconcile", "lvs_reconcile"),
     ("repeats", "lvs_base::repeats"),
     ("rules", "lvs_model::state"),
     ("status", "lvs_status"),
@@ -49,7 +52,7 @@ const COMPONENTS: [(&str, &str); 33] = [
     ("verdict", "lvs_model::verdict"),
     ("verify", "lvs_diagnostics::verify"),
     ("vip", "lvs_vip::lease"),
-    ("vip_probe", "lvs_diagnostics::vip_probe"),
+    ("vip_probe", "lvs_probes::vip_probe"),
     ("vrrp", "lvs_vip::vrrp"),
 ];
 
@@ -77,7 +80,7 @@ pub fn start(args: &LogArgs, configured: &str) {
 
 fn parse(filter: &str) -> EnvFilter {
     EnvFilter::try_new(format!("{QUIET},{}", resolve(filter)))
-        .unwrap_or_else(|_| EnvFilter::new(lvs_model::config::agent::DEFAULT_LOG))
+        .unwrap_or_else(|_| EnvFilter::new(lvs_config::agent::DEFAULT_LOG))
 }
 
 /// Replaces each `lvs_agent::COMPONENT` in `filter` with its module, and a bare `lvs_agent` with

@@ -25,4 +25,3 @@ mod thresholds;
 mod tracks;
 
 pub use task::{MonitorInputs, run as run_monitors};
-pub use tracks::reports as track_reports;

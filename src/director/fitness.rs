@@ -3,11 +3,11 @@
 //! rises first.
 
 use lvs_base::{clock::BootInstant, debounce::debounce_interval};
-use lvs_dataplane::reconcile::UnreachablePool;
 use lvs_model::{
     Check, Degraded, DegradedGroups, Fitness, Holding, Ownership, Penalties, Penalty, ServiceName,
     TimingProfile, VipName, state::ClusterState,
 };
+use lvs_reconcile::UnreachablePool;
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,

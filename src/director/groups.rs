@@ -2,8 +2,8 @@
 
 use crate::track_order::GroupTracks;
 use lvs_cluster::directors::Unable;
-use lvs_dataplane::kernel::fence::Packets;
 use lvs_health::priority_delta_of;
+use lvs_kernel::fence::Packets;
 use lvs_model::{
     ForwardMethod, GroupMode, HoldBlockers, Holding, NodeId, NodeName, OnQuorumLoss, Ownership,
     Role, SyncName, Track, VipGroup, VipName, VrrpPriority, state::ClusterState,

@@ -1,7 +1,8 @@
 //! Finds the interfaces that this director uses for its groups, and the problems with them.
 
-use lvs_diagnostics::{HostFacts, InterfaceProblem, local_names};
-use lvs_model::{config::AgentConfig, state::ClusterState};
+use lvs_config::AgentConfig;
+use lvs_host::{HostFacts, InterfaceProblem, local_names};
+use lvs_model::state::ClusterState;
 use std::collections::BTreeSet;
 
 /// The local name of the connection sync interface, if one is configured.

@@ -29,6 +29,7 @@ mod sync_progress;
 #[cfg(test)]
 mod tests;
 mod track_order;
+mod vrrp_lists;
 mod withdrawal;
 
 pub use groups::{apply_tracks, group_specs, hold_blockers, in_maintenance};
@@ -50,4 +51,5 @@ pub use resources::{
 };
 pub use sync_progress::SyncProgress;
 pub use track_order::GroupTracks;
+pub use vrrp_lists::{ListMismatch, VrrpLists};
 pub use withdrawal::{last_director_warning, traffic_remains, withdrawn};

@@ -1,8 +1,8 @@
 //! Keeps a new VIP from the guard until IPVS has its services. Until then, clients would be refused
 //! or reach a program on the director itself.
 
-use lvs_dataplane::reconcile::ReconcileReport;
 use lvs_model::{VipName, state::ClusterState};
+use lvs_reconcile::ReconcileReport;
 use lvs_vip::guard::protocol::GroupSpec;
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,7 +1,7 @@
 //! Keeps a director that `peers` or `priorities` omits from disturbing a VRRP group.
 
+use crate::VrrpLists;
 use lvs_cluster::{directors::Directors, gossip::ClusterView};
-use lvs_diagnostics::VrrpLists;
 use lvs_model::{Holding, NodeName, VipName, VrrpInstance, state::ClusterState};
 use lvs_vip::guard::protocol::GroupSpec;
 use std::{net::IpAddr, sync::Arc};

@@ -11,23 +11,20 @@ use super::{
 };
 use crate::resources::{UnitStates, is_given_up};
 use lvs_base::clock::BootInstant;
-use lvs_cluster::{directors::Directors, gossip::ClusterView};
-use lvs_dataplane::{
-    kernel::io::Restriction,
-    reconcile::{
-        ReachInput, ReconcileReport, Unprogrammed, UnreachablePool, VipsReady, path_graces,
-        pools_found_down, unreachable_pools,
-    },
-};
-use lvs_diagnostics::Replica;
+use lvs_cluster::{directors::Directors, gossip::ClusterView, replica::Replica};
+use lvs_config::AgentConfig;
 use lvs_health::{TrackStates, fitness_by_group};
+use lvs_kernel::io::Restriction;
 use lvs_model::{
     DegradedGroups, Fault, Fitness, Holding, NodeName, Ownership, Penalties, Penalty, ServiceName,
     TimingProfile, VipName, VipProbeReport,
-    config::AgentConfig,
     primary::{RoleOf, RoleRecords},
     state::{ClusterState, Target},
     verdict::{DynamicWeights, Leaderless, Observation, ObserverReports},
+};
+use lvs_reconcile::{
+    ReachInput, ReconcileReport, Unprogrammed, UnreachablePool, VipsReady, path_graces,
+    pools_found_down, unreachable_pools,
 };
 use std::collections::{BTreeMap, BTreeSet};
 

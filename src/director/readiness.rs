@@ -2,8 +2,8 @@
 
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::ClusterView;
-use lvs_dataplane::reconcile::ReconcileReport;
 use lvs_model::{NodeName, state::ClusterState};
+use lvs_reconcile::ReconcileReport;
 use std::time::Duration;
 
 /// Time a director waits for its first health result before deferring to other directors. Results

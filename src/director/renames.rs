@@ -5,7 +5,8 @@
 
 pub mod task;
 
-use lvs_model::{HookSubject, VipGroup, VipName, config::AgentConfig};
+use lvs_config::AgentConfig;
+use lvs_model::{HookSubject, VipGroup, VipName};
 use std::collections::BTreeMap;
 
 type GroupsByName = BTreeMap<VipName, VipGroup>;

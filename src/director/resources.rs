@@ -6,9 +6,9 @@ pub mod task;
 
 pub use supervisor::{Started, UnitAction, UnitInput, UnitSupervisor};
 
+use lvs_config::AgentConfig;
 use lvs_model::{
-    DegradedGroups, Fitness, HookSubject, Penalties, Penalty, ServiceName, VipName,
-    config::AgentConfig, state::RuleSet,
+    DegradedGroups, Fitness, HookSubject, Penalties, Penalty, ServiceName, VipName, state::RuleSet,
 };
 use std::collections::{BTreeMap, BTreeSet};
 

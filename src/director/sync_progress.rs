@@ -1,8 +1,8 @@
 //! Tells whether this director still lacks the connections from before its sync started.
 
 use lvs_base::clock::BootInstant;
-use lvs_dataplane::reconcile::{ReconcileReport, RelayPlan};
 use lvs_model::{GroupMode, VipName};
+use lvs_reconcile::{ReconcileReport, RelayPlan};
 use std::{collections::BTreeSet, time::Duration};
 
 /// With the agent's settings, IPVS resends an active connection every 30 s, and batches for up to 3

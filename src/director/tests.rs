@@ -9,18 +9,19 @@ use super::{
 };
 use crate::withdrawal::*;
 use lvs_cluster::gossip::{ClusterView, NodeInfo, NodeState, NodeView};
-use lvs_dataplane::{kernel::fence::Packets, reconcile::ReconcileReport};
-use lvs_diagnostics::local_names;
+use lvs_config::AgentConfig;
 use lvs_health::{TrackState, TrackStates};
+use lvs_host::local_names;
+use lvs_kernel::fence::Packets;
 use lvs_model::{
     ForwardMethod, HoldBlockers, Holding, Level, Ownership, Role, Roles, TimingProfile, VipName,
     VrrpInstance,
-    config::AgentConfig,
     state::{
         ClusterState, Command,
         fixture::{cluster, joined, name, server_of, vip},
     },
 };
+use lvs_reconcile::ReconcileReport;
 use lvs_vip::guard::protocol::GroupSpec;
 use std::{
     collections::{BTreeMap, BTreeSet},

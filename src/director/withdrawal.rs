@@ -4,7 +4,8 @@ use lvs_cluster::{
     directors::Unable,
     gossip::{ClusterView, NodeInfo, NodeState, NodeView},
 };
-use lvs_model::{NodeName, Role, config::AgentConfig, state::ClusterState};
+use lvs_config::AgentConfig;
+use lvs_model::{NodeName, Role, state::ClusterState};
 
 /// Adjusts a withdrawn node's state: no VIP is ready, it takes none, and it has no health results.
 pub fn withdrawn(node_state: NodeState, state: &ClusterState, config: &AgentConfig) -> NodeState {

@@ -13,10 +13,11 @@ use lvs_base::{
     errors::with_sources,
     io::{durable, follow::for_each_item},
 };
+use lvs_config::AgentConfig;
 use lvs_health::ScriptRunner;
 use lvs_model::{
     FifoLines, GroupMove, HoldBlockers, Hook, MoveReceiver, MoveState, MoveSubject, MoveTarget,
-    Ownership, Role, ScriptName, VipName, config::AgentConfig, state::ClusterState,
+    Ownership, Role, ScriptName, VipName, state::ClusterState,
 };
 use serde::{Deserialize, Serialize};
 use std::{

@@ -118,7 +118,8 @@ fn changed<'a, K: Ord>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{config::cluster::parse, state::fixture::name};
+    use lvs_config::cluster::parse;
+    use lvs_model::state::fixture::name;
 
     #[test]
     fn changes_become_keepalived_lines() {

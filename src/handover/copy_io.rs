@@ -23,18 +23,14 @@ use lvs_cluster::{
     raft::RaftNode,
     rpc::{CallError, Rpc},
 };
-use lvs_dataplane::{
-    kernel::{
-        Completeness, ConnectionList, ImportMode, MAX_COPIED_CONNECTIONS, SyncedConnection,
-        io::{
-            Ends, ImportResult, Ipvs, MAX_REMNANTS, Remnants, connections_to, import_connections,
-        },
-    },
-    reconcile::{Decision, OutReason, Presence, ReconcileReport},
-};
 use lvs_director::SyncProgress;
+use lvs_kernel::{
+    Completeness, ConnectionList, ImportMode, MAX_COPIED_CONNECTIONS, SyncedConnection,
+    io::{Ends, ImportResult, Ipvs, MAX_REMNANTS, Remnants, connections_to, import_connections},
+};
 use lvs_model::{GroupMode, NodeName, SyncMode, state::ClusterState};
 use lvs_queries::PackedConnections;
+use lvs_reconcile::{Decision, OutReason, Presence, ReconcileReport};
 use std::{mem::take, sync::Arc, time::Duration};
 use tokio::{
     sync::{Mutex, watch},

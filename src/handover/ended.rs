@@ -4,7 +4,7 @@
 //! Those whose connection has closed elsewhere would count as active for another 15 minutes, which
 //! delays drains and misleads the least-connection schedulers.
 
-use lvs_dataplane::kernel::SyncedConnection;
+use lvs_kernel::SyncedConnection;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,

@@ -1,8 +1,8 @@
 //! Maintains the handover rules in nftables, and reports a kernel that rejects them.
 
 use lvs_base::{errors::with_sources, tasks::blocking};
-use lvs_dataplane::kernel::io::{HandoverRules, HandoverTable};
-use lvs_diagnostics::ConditionBoard;
+use lvs_host::ConditionBoard;
+use lvs_kernel::io::{HandoverRules, HandoverTable};
 use lvs_model::{Code, Fault, Subject};
 use std::mem::take;
 

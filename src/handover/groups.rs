@@ -1,21 +1,17 @@
 //! Derives the nftables rules that protect the connections of VIP groups during a move.
 
-pub use lvs_dataplane::reconcile::group_entries::{
-    services_of, table_address, table_addresses, vips,
-};
+pub use lvs_reconcile::group_entries::{services_of, table_address, table_addresses, vips};
 
 use super::transits::GroupNames;
-use lvs_dataplane::{
-    kernel::{
-        SyncedConnection,
-        io::{HandoverRules, MovedVip, MovedVips, VipUse},
-    },
-    reconcile::group_entries::source_nat_paths,
+use lvs_kernel::{
+    SyncedConnection,
+    io::{HandoverRules, MovedVip, MovedVips, VipUse},
 };
 use lvs_model::{
     ForwardMethod, Listener, Mac, NodeName, Protocol, RealServer, Role, Scheduler, Service,
     VipName, state::ClusterState,
 };
+use lvs_reconcile::group_entries::source_nat_paths;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},

@@ -10,7 +10,7 @@ use super::{
     transits::GroupNames,
 };
 use lvs_base::tasks::blocking;
-use lvs_dataplane::kernel::{
+use lvs_kernel::{
     Connection,
     io::{Ends, PromptKind, inherited_connections},
 };

@@ -6,7 +6,7 @@ use super::{
 };
 use futures_util::future::join_all;
 use lvs_base::{clock::BootInstant, errors::with_sources, tasks::blocking};
-use lvs_dataplane::kernel::io::{Ends, ImportResult, Ipvs, forget_taken, forget_untranslated};
+use lvs_kernel::io::{Ends, ImportResult, Ipvs, forget_taken, forget_untranslated};
 use lvs_model::NodeName;
 use std::{collections::BTreeSet, mem::take, net::SocketAddr, time::Duration};
 use tokio::{

@@ -1,7 +1,7 @@
 //! The RPCs that directors exchange about connections.
 
 use lvs_cluster::rpc::{Method, Rpc};
-use lvs_dataplane::kernel::{Completeness, io::Ends};
+use lvs_kernel::{Completeness, io::Ends};
 use lvs_model::{NodeName, VipName};
 use lvs_queries::PackedConnections;
 use serde::{Deserialize, Serialize};

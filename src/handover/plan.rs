@@ -10,7 +10,7 @@ use super::{
 };
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::{ClusterView, NodeView};
-use lvs_dataplane::kernel::io::HandoverRules;
+use lvs_kernel::io::HandoverRules;
 use lvs_model::{Mac, NodeName, Ownership, state::ClusterState};
 use std::{
     collections::BTreeSet,

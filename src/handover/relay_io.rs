@@ -9,7 +9,7 @@ use lvs_base::{
     clock::{BootClock, Clock},
     tasks::blocking,
 };
-use lvs_dataplane::kernel::{ConnectionList, SyncEntry, SyncedConnection, io::RelayDaemons};
+use lvs_kernel::{ConnectionList, SyncEntry, SyncedConnection, io::RelayDaemons};
 use lvs_model::{GroupMode, NodeName, Protocol, state::ClusterState};
 use std::{
     io,

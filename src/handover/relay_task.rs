@@ -8,15 +8,13 @@
 
 use super::{copy_io::Handovers, message::Handover, transits::GroupNames};
 use lvs_base::errors::with_sources;
-use lvs_dataplane::{
-    kernel::{
-        SyncEntry,
-        io::{Ipvs, RelayDaemons, RelayError},
-    },
-    reconcile::RelayPlan,
+use lvs_host::ConditionBoard;
+use lvs_kernel::{
+    SyncEntry,
+    io::{Ipvs, RelayDaemons, RelayError},
 };
-use lvs_diagnostics::ConditionBoard;
 use lvs_model::{Code, Fault, NodeName, Subject, state::ClusterState};
+use lvs_reconcile::RelayPlan;
 use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::broadcast,

@@ -2,7 +2,7 @@
 
 use super::{groups::Movable, transits::GroupNames};
 use lvs_base::clock::BootInstant;
-use lvs_dataplane::kernel::{MAX_COPIED_CONNECTIONS, SyncedConnection};
+use lvs_kernel::{MAX_COPIED_CONNECTIONS, SyncedConnection};
 use lvs_model::{NodeName, Protocol, VipName, state::ClusterState};
 use std::{collections::HashMap, net::SocketAddr, time::Duration};
 

@@ -5,11 +5,9 @@ use super::{copy_io::Handovers, gaps::Gaps, relayed::Relayed, transits::GroupNam
 use futures_util::future::{OptionFuture, join_all};
 use lvs_base::clock::{BootClock, Clock};
 use lvs_cluster::gossip::ClusterView;
-use lvs_dataplane::{
-    kernel::io::ImportResult,
-    reconcile::{Decision, OutReason, Presence, ReconcileReport},
-};
+use lvs_kernel::io::ImportResult;
 use lvs_model::{NodeName, VipName, state::ClusterState};
+use lvs_reconcile::{Decision, OutReason, Presence, ReconcileReport};
 use std::{collections::BTreeMap, mem::replace, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;

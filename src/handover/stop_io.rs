@@ -2,8 +2,8 @@
 
 use super::{copy_io::Handovers, groups::Forwarded};
 use lvs_base::errors::with_sources;
-use lvs_dataplane::kernel::{DataPlane, IPVS_SYSCTLS, KernelStep, SettingStep, io::Linux};
 use lvs_director::Resources;
+use lvs_kernel::{DataPlane, IPVS_SYSCTLS, KernelStep, SettingStep, io::Linux};
 use lvs_vip::guard::GuardHandle;
 use std::path::Path;
 use tokio_util::sync::CancellationToken;

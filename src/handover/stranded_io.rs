@@ -10,7 +10,7 @@ use lvs_base::{
     clock::{BootClock, BootInstant, Clock},
     tasks::blocking,
 };
-use lvs_dataplane::kernel::io::{Ends, MovedVips, PromptKind, Remnants, prompt};
+use lvs_kernel::io::{Ends, MovedVips, PromptKind, Remnants, prompt};
 use std::{mem::take, time::Duration};
 use tokio::{sync::watch, task::JoinSet, time::sleep};
 

@@ -11,8 +11,8 @@ use lvs_base::{
     clock::{BootClock, BootInstant, Clock},
     tasks::send_if_changed,
 };
-use lvs_dataplane::kernel::io::schedules_mid_stream;
-use lvs_diagnostics::ConditionBoard;
+use lvs_host::ConditionBoard;
+use lvs_kernel::io::schedules_mid_stream;
 use lvs_model::Ownership;
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;

@@ -12,7 +12,7 @@
 //!
 //! A failed probe removes a server in four steps. The server's `Observer` publishes "down" after
 //! `fall` failures, gossip carries that vote, the Raft leader commits the majority's verdict
-//! (`lvs_model::verdict`), and `lvs_dataplane::reconcile` updates IPVS.
+//! (`lvs_model::verdict`), and `lvs_reconcile` updates IPVS.
 
 mod hysteresis;
 mod local;
@@ -42,6 +42,7 @@ pub use probes::io::{
 };
 pub use result::{ProbeOutcome, ProbeResult};
 pub use script_runner::io::client::{RunnerChannelError, ScriptRunner};
+pub use tracks::reports::track_reports;
 pub use tracks::{
     TrackCaveat, TrackContext, TrackState, TrackStates, TrackStatus, fitness_by_group,
     priority_delta_of, watch_tracks,

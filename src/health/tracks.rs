@@ -3,6 +3,7 @@
 
 mod caveat;
 pub(crate) mod io;
+pub(crate) mod reports;
 pub(crate) mod rounds;
 mod task;
 pub(crate) mod tracker;

@@ -6,7 +6,7 @@ use lvs_base::io::{
     port_names::PortNames,
     root_only::{Exposure, Writers},
 };
-use lvs_model::config::read_bytes;
+use lvs_config::read_bytes;
 use std::{
     cell::OnceCell,
     collections::BTreeMap,

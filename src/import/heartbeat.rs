@@ -16,7 +16,8 @@ use crate::{
 };
 use ha_cf::Cluster;
 use haresources::{HeartbeatResource, ResourceGroup};
-use lvs_model::{SHARED_DISK, config::cluster::MAX_VIPS};
+use lvs_config::cluster::MAX_VIPS;
+use lvs_model::SHARED_DISK;
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},

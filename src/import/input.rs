@@ -1,7 +1,8 @@
 //! The arguments of an import, and the errors that end one.
 
 use lvs_base::text::characters::Unreadable;
-use lvs_model::{NodeName, config::Problems};
+use lvs_config::Problems;
+use lvs_model::NodeName;
 use std::{io, net::IpAddr, path::PathBuf};
 
 /// One director's configuration.

@@ -14,13 +14,13 @@ mod variables;
 use blocks::Branch;
 use line::{AddedRule, ParsedCommand};
 pub use line::{Resolver, named_service};
-use lvs_base::text::{Format, characters::Unreadable, characters::visible};
-use lvs_dataplane::kernel::{Family, ServiceKey};
-use lvs_model::{
-    IpvsSettings,
-    config::cluster::{MAX_SERVERS, MAX_SERVICES},
-    ipvs::TIMEOUTS,
+use lvs_base::text::{
+    Format,
+    characters::{Unreadable, visible},
 };
+use lvs_config::cluster::{MAX_SERVERS, MAX_SERVICES};
+use lvs_kernel::{Family, ServiceKey};
+use lvs_model::{IpvsSettings, ipvs::TIMEOUTS};
 pub use rules::{ImportOptions, rules};
 use shell::ScriptCommand;
 use std::{

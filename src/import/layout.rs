@@ -8,7 +8,8 @@ use crate::{
     names::{self, TakenNames},
     plan::{Address, Check, ElectionDraft, Group, Host, Listener, Plan, Service},
 };
-use lvs_model::{ForwardMethod, config::value::MAX_ADDRESSES};
+use lvs_config::value::MAX_ADDRESSES;
+use lvs_model::ForwardMethod;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,

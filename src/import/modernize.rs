@@ -5,7 +5,8 @@ use crate::{
     plan::{Check, ElectionDraft, Group, Plan},
     table::{OutputTable, OutputValue},
 };
-use lvs_model::{DurationText, config::value::MAX_ADDRESSES};
+use lvs_config::value::MAX_ADDRESSES;
+use lvs_model::DurationText;
 use std::{cmp::Reverse, time::Duration};
 
 /// An improvement's code, description and edit. The edit returns true if it changed the plan.

@@ -15,11 +15,8 @@ use crate::{
     table::{Objections, OutputTable, undecodable},
 };
 use lvs_base::io::durable::{self, FileIoError};
-use lvs_model::{
-    NodeName,
-    config::{AgentConfig, Problems, cluster},
-    state::RuleSet,
-};
+use lvs_config::{AgentConfig, Problems, cluster};
+use lvs_model::{NodeName, state::RuleSet};
 use serde::Serialize;
 use std::{
     collections::BTreeMap,

@@ -12,7 +12,7 @@ mod scripts;
 
 use crate::{Import, ImportError, MemoryFiles, Options, Source, Treatment};
 use lvs_base::test_effort::usual_or_full;
-use lvs_model::config::cluster;
+use lvs_config::cluster;
 use proptest::test_runner::Config;
 
 const MASTER: &str = include_str!("tests/master.conf");

@@ -6,7 +6,7 @@ mod keys;
 pub mod pattern;
 pub mod process;
 pub mod protocol;
-pub(crate) mod proxy;
+pub mod proxy;
 pub mod secret;
 pub mod secret_file;
 pub mod steps;
@@ -21,7 +21,7 @@ use super::{
 use dns::DnsCheck;
 use http::HttpCheck;
 use keys::CheckKeys;
-pub(crate) use keys::quoted;
+pub use keys::quoted;
 use process::ProcessCheck;
 use protocol::ProtocolCheck;
 use proxy::ProxyProtocol;

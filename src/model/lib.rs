@@ -1,10 +1,9 @@
-//! The domain model that all other crates share. Apart from loading agent.toml, it does no I/O.
+//! The domain model that all other crates share. It does no I/O.
 //!
 //! - The crate root exports the value types: names, nodes, VIP groups, services, events and
 //!   conditions. Values are validated once, when they are parsed.
 //! - [`bgp`] has the settings and states of groups that are announced by BGP.
 //! - [`check`] defines the health check types.
-//! - [`config`] parses agent.toml and the cluster file, and writes the latter.
 //! - [`primary`] remembers which server has a role, and which are stale.
 //! - [`state`] is the state that Raft replicates, and the commands that change it.
 //! - [`verdict`] turns the observers' probe results into health verdicts.
@@ -13,13 +12,16 @@
 //! - [`manual`] shows the manual's texts outside it, as in `explain` and the JSON Schemas.
 //! - [`vrrp_router`] derives the settings of a VRRP virtual router from a VIP group.
 
+// For `state::strategies`.
+#[cfg(test)]
+extern crate self as lvs_model;
+
 mod address_options;
 pub mod address_set;
 pub mod bgp;
 pub mod check;
 pub mod codec;
 mod condition;
-pub mod config;
 mod definitions;
 mod duration;
 mod event;
@@ -33,16 +35,17 @@ mod labels;
 mod lease_membership;
 mod level;
 pub mod levels;
-mod limits;
+pub mod limits;
 mod listener;
 mod mac;
 mod maintenance;
 pub mod manual;
 mod name;
+pub mod name_args;
 mod neighbours;
 mod network;
 mod node;
-mod notify;
+pub mod notify;
 pub mod packed;
 mod pool;
 mod preference;
@@ -93,7 +96,7 @@ pub use name::{
 };
 pub use neighbours::{Lan, NeighbourReport};
 pub use network::{MODULE_PACKAGES, NodeNetwork};
-pub use node::{NodeId, NodeRecord, Role, Roles, guard_addr};
+pub use node::{ADDRESS_FILE, NodeId, NodeRecord, Role, Roles, guard_addr};
 pub use notify::{
     AlertFormat, Email, EventFormat, EventReceiver, NotifyTarget, ProxyChoice, ProxyUrl, SmtpTls,
     Webhook, WebhookFormat, WebhookUrl, public_key, short_digest,

@@ -8,6 +8,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, fmt, net::SocketAddr, str::FromStr};
 
+/// The file in the data directory that holds a member's registered address.
+pub const ADDRESS_FILE: &str = "address";
+
 /// A node's ID in Raft and in the lease protocol. Assigned at join and never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default)]
 #[serde(transparent)]

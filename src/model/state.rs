@@ -2,11 +2,10 @@
 //! randomness.
 
 mod change_summary;
-mod changed_keys;
 mod cluster_state;
 mod command;
 mod definitions_edit;
-mod diff;
+mod difference;
 mod draining;
 mod edit;
 mod file_records;
@@ -26,14 +25,12 @@ mod standing;
 #[cfg(test)]
 mod strategies;
 mod trust;
-mod undone_edits;
 mod verdicts;
 mod warning;
 
-pub use changed_keys::KeyChange;
 pub use cluster_state::{ClusterState, MAX_MEMBERS, NodeMaintenance, RemovedServer};
 pub use command::{Command, CommandRefusal, Guarded, Joining, VerdictChange};
-pub use diff::{Difference, diff};
+pub use difference::{Difference, KeyChange};
 pub use draining::{Draining, DrainingServer, FINISHES_FROM, MAX_DRAIN};
 pub use edit::RulesEdit;
 pub use file_records::{FILE_RECORDS_LEVEL, FileRecord, FileVersion};
@@ -48,6 +45,5 @@ pub use rule_set::{RuleSet, Target};
 pub use security::{Barred, MAX_BARRED, Security, SecurityChange, SecurityRefusal};
 pub use standing::{RevisionStanding, StandingRefusal};
 pub use trust::TRUST_LEVEL;
-pub use undone_edits::undone_edits;
 pub use verdicts::{FailureKind, Verdict, VerdictReason, Verdicts};
 pub use warning::{MAX_EXAMINED, MissingInterface, Warning, join_abbreviated};

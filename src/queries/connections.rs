@@ -1,7 +1,7 @@
 //! Compresses a director's connection table for transfer. With hundreds of thousands of entries,
 //! packing and unpacking are slow.
 
-use lvs_dataplane::kernel::SyncedConnection;
+use lvs_kernel::SyncedConnection;
 use lvs_model::{codec::CodecError, packed};
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,7 @@
 
 use lvs_base::errors::with_sources;
 use lvs_cluster::rpc::{Method, Rpc};
-use lvs_dataplane::kernel::{ServiceKey, io::Ipvs};
+use lvs_kernel::{ServiceKey, io::Ipvs};
 use serde::{Deserialize, Serialize};
 
 /// RPC to zero the counters of one service and its servers, or of all services.

@@ -4,11 +4,9 @@
 //! Counts alone would not do: the other director also has entries for closed connections, which
 //! would hide the missing ones.
 
-use lvs_dataplane::{
-    kernel::{Connection, SyncedConnection},
-    reconcile::group_entries::source_nat_paths,
-};
+use lvs_kernel::{Connection, SyncedConnection};
 use lvs_model::{NodeName, Protocol, VipGroup, VipName, state::ClusterState, verdict::stable_hash};
+use lvs_reconcile::group_entries::source_nat_paths;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -5,7 +5,7 @@ use lvs_base::{
     clock::{BootClock, Clock},
     tasks::blocking,
 };
-use lvs_dataplane::kernel::{DataPlaneError, io::visit_connections};
+use lvs_kernel::{DataPlaneError, io::visit_connections};
 use lvs_model::VipName;
 use std::{collections::BTreeMap, ops::ControlFlow, time::Duration};
 use tokio_util::sync::CancellationToken;

@@ -3,9 +3,9 @@
 use super::{connections::PackedConnections, open::OpenConnections};
 use lvs_api::verification::Examined;
 use lvs_cluster::rpc::{Method, Rpc};
-use lvs_dataplane::kernel::{IpvsState, Listing, WantedConnections};
 use lvs_diagnostics::{Causes, ServerResults, ServiceResults};
 use lvs_events::{EventQuery, ProgressByReceiver};
+use lvs_kernel::{IpvsState, Listing, WantedConnections};
 use lvs_model::{Event, VipName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -3,8 +3,8 @@
 use super::query::MachineResponse;
 use lvs_api::verification::Finding;
 use lvs_base::text::characters::is_unsafe;
-use lvs_diagnostics::may_probe;
 use lvs_model::{NodeName, state::ClusterState};
+use lvs_probes::may_probe;
 
 const MAX_TEXT_CHARS: usize = 1000;
 const MAX_FINDINGS: usize = 1000;

@@ -16,19 +16,18 @@ use lvs_cluster::{
     raft::RaftNode,
     rpc::{Method, RequestInbox, Rpc, RpcRequest, RpcResponse},
 };
-use lvs_dataplane::{
-    kernel::{
-        MAX_COPIED_CONNECTIONS,
-        io::{Ipvs, connections_to},
-    },
-    reconcile::{ReconcileReport, group_entries::table_addresses},
-};
 use lvs_diagnostics::{
-    ConditionBoard, VerifyInput, VipProber, evaluate_probes, examine, examine_tables,
-    probe_results, probe_servers,
+    VerifyInput, evaluate_probes, examine, examine_tables, probe_results, probe_servers,
 };
 use lvs_events::{EventLog, ProgressByReceiver};
+use lvs_host::ConditionBoard;
+use lvs_kernel::{
+    MAX_COPIED_CONNECTIONS,
+    io::{Ipvs, connections_to},
+};
 use lvs_model::{NodeId, NodeName, VipName, state::ClusterState};
+use lvs_probes::VipProber;
+use lvs_reconcile::{ReconcileReport, group_entries::table_addresses};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,

@@ -20,8 +20,8 @@ use super::{StatusInput, maintenance, majority, placement, server_warnings, upgr
 use lvs_api::status::{Health, Status};
 use lvs_base::clock::unix_ms;
 use lvs_cluster::raft::RaftView;
-use lvs_diagnostics::disagreements;
 use lvs_model::{Code, Condition, ConditionKey, Fault, NodeName, Severity, state::ClusterState};
+use lvs_probes::disagreements;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The start times of the conditions that a node has seen, in Unix milliseconds.

@@ -1,11 +1,11 @@
 //! Finds what the cluster knows about a down server's node that explains its failed checks.
 
 use lvs_cluster::gossip::ClusterView;
-use lvs_dataplane::reconcile::OutReason;
 use lvs_model::{
     NodeRecord,
     state::{ClusterState, FailureKind, Target, Verdict},
 };
+use lvs_reconcile::OutReason;
 
 /// The cause, or `None` if the server is not down or only the checks' results are known.
 pub(crate) fn down_cause(

@@ -6,11 +6,7 @@ use lvs_cluster::{
     directors::{Directors, Unable},
     gossip::{ClusterView, NodeView},
 };
-use lvs_dataplane::{
-    kernel::Listing,
-    reconcile::{self, PoolEvidence, Removed, RemovedPart, takes_new},
-};
-use lvs_diagnostics::Gossiped;
+use lvs_kernel::Listing;
 use lvs_model::{
     Holding, MaintenanceChange, NodeName, RealServer, Role, Service, ServiceName, VipGroup,
     VipName, Weight,
@@ -18,6 +14,8 @@ use lvs_model::{
     state::{ClusterState, Command, RuleSet, Target},
     verdict::DynamicWeight,
 };
+use lvs_probes::Gossiped;
+use lvs_reconcile::{PoolEvidence, Removed, RemovedPart, takes_new};
 use std::{collections::BTreeSet, net::IpAddr};
 
 /// The cluster before and after a change, each reduced to the servers that IPVS may use.
@@ -148,7 +146,7 @@ pub fn removed(
         other: before,
         absent: view.unreachable(),
     };
-    reconcile::removed(&old, &new, tables)
+    lvs_reconcile::removed(&old, &new, tables)
 }
 
 /// The evidence on one side of a change.

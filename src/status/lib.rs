@@ -50,13 +50,13 @@ use lvs_cluster::{
     gossip::ClusterView,
     raft::RaftView,
 };
-use lvs_dataplane::reconcile::ReconcileReport;
-use lvs_diagnostics::InterfaceProblem;
+use lvs_host::InterfaceProblem;
 use lvs_model::{
     Condition, NodeId, NodeName, Roles, ServiceName, VipGroup,
     state::{ClusterState, Target},
     verdict::Observation,
 };
+use lvs_reconcile::ReconcileReport;
 use std::{collections::BTreeMap, time::Duration};
 
 /// Everything from which a status is built.

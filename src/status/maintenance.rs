@@ -1,12 +1,12 @@
 //! Warnings and notes about drained, disabled and reweighted servers.
 
 use lvs_cluster::gossip::ClusterView;
-use lvs_dataplane::reconcile::{Pool, Supply, judge, takes_new};
-use lvs_diagnostics::Gossiped;
 use lvs_model::{
     Claim, Code, Fault, Halt, Service, ServiceName, Subject,
     state::{ClusterState, Command, RuleSet, Target},
 };
+use lvs_probes::Gossiped;
+use lvs_reconcile::{Pool, Supply, judge, takes_new};
 use std::collections::BTreeSet;
 
 /// Maximum servers named in one note.

@@ -64,8 +64,8 @@ fn node_obstacle(view: &ClusterView, node: &NodeRecord, revision: u64) -> Option
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_diagnostics::fixture::{healthy, node};
     use lvs_model::state::fixture::{name, target};
+    use lvs_probes::fixture::{healthy, node};
 
     #[test]
     fn vrrp_group_needs_some_master() {

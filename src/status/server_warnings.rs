@@ -3,7 +3,6 @@
 //! run.
 
 use super::StatusInput;
-use lvs_dataplane::reconcile::takes_new;
 use lvs_model::{
     Check, CheckKind, Code, Fault, ForwardMethod, NodeName, RETURN_PATH_SOURCE, Service,
     ServiceName, Severity, Subject,
@@ -14,6 +13,7 @@ use lvs_model::{
         fingerprint_or_zero,
     },
 };
+use lvs_reconcile::takes_new;
 use std::{cell::LazyCell, collections::BTreeMap, net::IpAddr};
 
 /// Maximum number of lines.

@@ -10,9 +10,6 @@ use lvs_api::{
     },
 };
 use lvs_base::clock::unix_ms;
-use lvs_dataplane::reconcile::{
-    Decision, OutReason, PoolEvidence, Presence, SharedEvidence, judge,
-};
 use lvs_model::{
     ForwardMethod, Listener, NodeName, RealServer, Service, Weight,
     check::describe_checks,
@@ -22,6 +19,7 @@ use lvs_model::{
         TargetObservers,
     },
 };
+use lvs_reconcile::{Decision, OutReason, PoolEvidence, Presence, SharedEvidence, judge};
 use std::{borrow::Cow, collections::BTreeSet, time::Duration};
 
 /// Maximum servers per response, unless a single service has more: about 10 MB of JSON.

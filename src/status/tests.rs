@@ -1,8 +1,9 @@
 //! Tests of the status of VIPs, servers and votes, and of the problems reported.
 
-use super::world::{NOW_MS, World, names};
-use super::*;
-use lvs_dataplane::reconcile::Presence;
+use super::{
+    world::{NOW_MS, World, names},
+    *,
+};
 use lvs_model::{
     Fingerprint, Holding, KeyId, Role, Secret, Severity,
     state::{
@@ -11,6 +12,7 @@ use lvs_model::{
     },
     verdict::{self, HealthState},
 };
+use lvs_reconcile::Presence;
 
 mod bgp;
 mod causes;

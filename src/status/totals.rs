@@ -7,11 +7,9 @@
 
 use lvs_api::status::{ServiceStatus, Traffic};
 use lvs_base::clock::BootInstant;
-use lvs_dataplane::{
-    kernel::{Counters, DestKey, Listing, ServiceKey},
-    reconcile::{listed_dest, listed_services},
-};
+use lvs_kernel::{Counters, DestKey, Listing, ServiceKey};
 use lvs_model::{ServerName, ServiceName, state::ClusterState};
+use lvs_reconcile::{listed_dest, listed_services};
 use std::{array, collections::BTreeMap, time::Duration};
 
 /// A destination stays in the trash for as long as it has connections.

@@ -2,11 +2,9 @@
 
 use lvs_api::status::{DirectorTraffic, ServiceStatus, Status, Traffic};
 use lvs_base::clock::BootInstant;
-use lvs_dataplane::{
-    kernel::{ListedDest, ListedService, Listing},
-    reconcile::{listed_dest, listed_services, open_connections},
-};
+use lvs_kernel::{ListedDest, ListedService, Listing};
 use lvs_model::{NodeName, Service, VipName, state::ClusterState};
+use lvs_reconcile::{listed_dest, listed_services, open_connections};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

@@ -3,15 +3,15 @@
 use super::StatusInput;
 use lvs_api::status::{ServiceStatus, VipProbeState, VipProbeStatus};
 use lvs_cluster::gossip::{ClusterView, NodeView};
-use lvs_diagnostics::{
-    ConfirmedFailure, Doubt, Outcome, Outcomes, ProbeMode, Rosters, Unprobed, is_absent_prober,
-    is_quiet, may_probe,
-};
 use lvs_model::{
     Code, Fault, Layer, NodeName, ProbeFailure, ProbeObstacle, ServerName, Service, ServiceName,
     Severity, Subject, VipName,
     shared::Shared,
     state::{ClusterState, join_abbreviated},
+};
+use lvs_probes::{
+    ConfirmedFailure, Doubt, Outcome, Outcomes, ProbeMode, Rosters, Unprobed, is_absent_prober,
+    is_quiet, may_probe,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -274,8 +274,8 @@ fn result(outcomes: &Outcomes<'_>, service: &Shared<Service>) -> VipProbeStatus 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_diagnostics::fixture::{failure, healthy, node, reports};
     use lvs_model::{Clients, HolderEvidence, Suspicion, WorkingShare, state::fixture::name};
+    use lvs_probes::fixture::{failure, healthy, node, reports};
 
     fn listed(state: &ClusterState, view: &ClusterView) -> Vec<String> {
         faults(state, view)

@@ -8,11 +8,11 @@ use lvs_cluster::{
     directors::Directors,
     gossip::{ClusterView, NodeView},
 };
-use lvs_diagnostics::VrrpLists;
+use lvs_config::{closest, mysql_port};
+use lvs_director::VrrpLists;
 use lvs_model::{
     Check, CheckKind, ForwardMethod, NodeName, NodeNetwork, NodeRecord, Preference, ProbeAddress,
     RealServer, Role, Service, ServiceName, VipGroup,
-    config::{closest, mysql_port},
     ipvs::TIMEOUTS,
     state::{ClusterState, MAX_EXAMINED, MissingInterface, RuleSet, Warning},
     verdict::{ObserverCriteria, check_address, observers},

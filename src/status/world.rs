@@ -11,7 +11,6 @@ use lvs_cluster::{
     gossip::{ClusterView, NodeView},
     raft::RaftView,
 };
-use lvs_dataplane::reconcile::{Class, Decision, Presence, ReconcileReport};
 use lvs_model::{
     Condition, Holding, NodeId, NodeName, Role, Roles, ServiceName,
     state::{
@@ -20,6 +19,7 @@ use lvs_model::{
     },
     verdict::{self, HealthState, Observation},
 };
+use lvs_reconcile::{Class, Decision, Presence, ReconcileReport};
 use std::{collections::BTreeMap, time::Duration};
 
 pub const NOW_MS: u64 = 10_000;

@@ -4,7 +4,7 @@
 use super::failure::failed;
 use crate::kernel::{VrrpPacket, VrrpTap};
 use lvs_api::CommandFailure;
-use lvs_dataplane::kernel::io::address::interface_index;
+use lvs_kernel::io::address::interface_index;
 use lvs_model::{
     DurationText, VipGroup, is_link_scoped,
     vrrp_router::{RESIGN_PRIORITY, VrrpVersion, advertised, version},

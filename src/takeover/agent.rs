@@ -1,13 +1,13 @@
 //! Starts and stops this machine's agent: as lvs-agent.service if possible, otherwise directly.
 
 use super::failure::{failed, failure};
-use lvs_api::{Client, Status};
-use lvs_api::{CommandFailure, Exit};
+use lvs_api::{Client, CommandFailure, Exit, Status};
 use lvs_base::io::systemctl::{self, UNIT, property};
-use lvs_dataplane::kernel::io::process_control::{
-    self, ListedProcess, signal_and_wait, spawn_detached,
+use lvs_config::{AgentConfig, agent::DEFAULT_FILE};
+use lvs_kernel::io::{
+    process_control,
+    process_control::{ListedProcess, signal_and_wait, spawn_detached},
 };
-use lvs_model::config::{AgentConfig, agent::DEFAULT_FILE};
 use lvs_vip::guard::{self, TakeoverStage};
 use rustix::process::Signal;
 use std::{

@@ -1,7 +1,8 @@
 //! Builds the agent.toml of a takeover from the imported one and any existing one. No I/O.
 
 use super::pair::NameMapping;
-use lvs_model::{TrackName, config::agent_file::short_address};
+use lvs_config::agent_file::short_address;
+use lvs_model::TrackName;
 use std::{collections::BTreeMap, net::SocketAddr};
 use toml::{Table, Value};
 

@@ -1,23 +1,20 @@
 //! Compares a configuration with what keepalived has put into the kernel.
 
 use super::failure::failed;
-use lvs_api::CommandFailure;
-use lvs_api::{Status, status::VerdictStatus};
-use lvs_dataplane::{
-    kernel::{
-        Dest, DestKey, ForeignVip, IpvsService, IpvsUse, ServiceKey, ServiceOptions,
-        io::{
-            Ipvs,
-            address::{Addresses, InstalledAddress, LOOPBACK},
-            arp_ignore, has_neighbours,
-        },
+use lvs_api::{CommandFailure, Status, status::VerdictStatus};
+use lvs_kernel::{
+    Dest, DestKey, ForeignVip, IpvsService, IpvsUse, ServiceKey, ServiceOptions,
+    io::{
+        Ipvs,
+        address::{Addresses, InstalledAddress, LOOPBACK},
+        arp_ignore, has_neighbours,
     },
-    reconcile::full_table,
 };
 use lvs_model::{
     Listener, RealServer, Scheduler, Service, VipGroup, VipName, VrrpInstance, is_link_scoped,
     state::RuleSet, vrrp_router::advertised,
 };
+use lvs_reconcile::full_table;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,

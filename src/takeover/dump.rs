@@ -4,7 +4,7 @@
 
 use super::keepalived::Keepalived;
 use crate::kernel::AddressForm;
-use lvs_dataplane::kernel::io::process_control::ListedProcess;
+use lvs_kernel::io::process_control::ListedProcess;
 use lvs_model::{IpPrefix, host_prefix};
 use rustix::{
     fs::{CWD, Mode, OFlags, RenameFlags, renameat_with},

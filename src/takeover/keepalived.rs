@@ -5,12 +5,15 @@ use super::{
     trust::{RootFiles, is_roots, sees_same_file, untrusted},
 };
 use lvs_api::{CommandFailure, Exit};
-use lvs_base::io::root_only::Writers;
-use lvs_base::io::systemctl::{self, property};
-use lvs_dataplane::kernel::io::process_control::{
-    self, ListedProcess, signal_and_wait, spawn_detached,
+use lvs_base::io::{
+    root_only::Writers,
+    systemctl::{self, property},
 };
 use lvs_import::{Import, ImportError, Options, Source};
+use lvs_kernel::io::{
+    process_control,
+    process_control::{ListedProcess, signal_and_wait, spawn_detached},
+};
 use lvs_model::NodeName;
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize};

@@ -12,7 +12,7 @@ pub use routes::{Heir, Routes};
 pub use saved_address::SavedAddress;
 pub use virtual_routing::remove_keepalived_routing;
 
-use lvs_dataplane::kernel::{
+use lvs_kernel::{
     Family,
     io::{
         NftError,

@@ -3,7 +3,7 @@
 
 use super::{advertisements::HeardPackets, compare::routers, dump::RunningInstance};
 use lvs_api::status::NodeStatus;
-use lvs_dataplane::kernel::io::address::InstalledAddress;
+use lvs_kernel::io::address::InstalledAddress;
 use lvs_model::{
     NodeName, Role, ServiceName, VipGroup, VipName, VrrpInstance, is_link_scoped, state::RuleSet,
     vrrp_router::advertised,

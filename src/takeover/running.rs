@@ -9,7 +9,7 @@ use super::{
 };
 use crate::kernel::AddressForm;
 use lvs_api::CommandFailure;
-use lvs_dataplane::kernel::io::address::InstalledAddress;
+use lvs_kernel::io::address::InstalledAddress;
 use lvs_model::{NodeName, Track, VipGroup, VrrpInstance, state::RuleSet, vrrp_router::OWNER};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -19,12 +19,9 @@ use lvs_api::{
     ApplyRequest, ChangeOptions, CommandFailure, Exit, InitRequest, JoinClusterRequest, Status,
     status::VerdictStatus,
 };
-use lvs_dataplane::kernel::io::replaced_keepalived;
-use lvs_model::{
-    Roles, Track,
-    config::{cluster, load_agent, parse_agent},
-    state::{RuleSet, diff},
-};
+use lvs_config::{cluster, diff, load_agent, parse_agent};
+use lvs_kernel::io::replaced_keepalived;
+use lvs_model::{Roles, Track, state::RuleSet};
 use lvs_vip::guard::TakeoverStage;
 use std::time::Duration;
 use tokio::{

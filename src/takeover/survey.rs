@@ -17,21 +17,19 @@ use crate::kernel::SavedAddress;
 use lvs_api::{CommandFailure, Exit, input_file};
 use lvs_base::text::{Format, decode};
 use lvs_cluster::members::NodeIdentity;
-use lvs_dataplane::kernel::{
+use lvs_config::{
+    AgentConfig, LoadError, cluster, decode_file, load_agent, parse_agent, read_agent,
+    value::DEFAULT_PORT,
+};
+use lvs_health::{IgnoredProcess, ignored_process};
+use lvs_import::{Import, Report};
+use lvs_kernel::{
     Family,
     io::host_network,
     own_address::{WantedAddress, choose},
 };
-use lvs_health::{IgnoredProcess, ignored_process};
-use lvs_import::{Import, Report};
 use lvs_model::{
-    MoveReceiver, NodeName, Role, TrackName,
-    check::process::ProcessCheck,
-    config::{
-        AgentConfig, LoadError, cluster, decode_file, load_agent, parse_agent, read_agent,
-        value::DEFAULT_PORT,
-    },
-    state::RuleSet,
+    MoveReceiver, NodeName, Role, TrackName, check::process::ProcessCheck, state::RuleSet,
 };
 use std::net::{IpAddr, SocketAddr};
 

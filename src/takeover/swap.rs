@@ -12,10 +12,9 @@ use super::{
     survey::Survey,
 };
 use crate::kernel::{self as leftovers, AddressForm, Heir, Routes};
-use lvs_api::CommandFailure;
-use lvs_api::Status;
+use lvs_api::{CommandFailure, Status};
 use lvs_base::errors::with_sources;
-use lvs_dataplane::kernel::io::address::{AddressError, Addresses};
+use lvs_kernel::io::address::{AddressError, Addresses};
 use lvs_model::{VipGroup, VipName, state::RuleSet};
 use lvs_vip::guard::TakeoverStage;
 use std::{

@@ -3,8 +3,8 @@
 use super::failure::refusal;
 use lvs_api::CommandFailure;
 use lvs_base::io::root_only::{Exposure, Writers};
-use lvs_dataplane::kernel::io::process_control::ListedProcess;
 use lvs_import::{FileAccess, LocalFiles};
+use lvs_kernel::io::process_control::ListedProcess;
 use std::{
     cell::OnceCell,
     fs, io,

@@ -14,19 +14,13 @@ use crate::kernel::{AddressForm, Heir, Routes, make_permanent};
 use lvs_api::{ClientError, CommandFailure, LeaveRequest, Status, status::VipMode};
 use lvs_base::errors::with_sources;
 use lvs_cluster::members::NodeIdentity;
-use lvs_dataplane::{
-    kernel::io::{
-        PromoteSecondaries,
-        address::{AddressError, Addresses},
-        delete_stale_virtual_links, remove_stale_routing_entries, replaced_keepalived,
-    },
-    reconcile,
+use lvs_config::{cluster, load_agent};
+use lvs_kernel::io::{
+    PromoteSecondaries,
+    address::{AddressError, Addresses},
+    delete_stale_virtual_links, remove_stale_routing_entries, replaced_keepalived,
 };
-use lvs_model::{
-    Role, VipGroup,
-    config::{cluster, load_agent},
-    state::RuleSet,
-};
+use lvs_model::{Role, VipGroup, state::RuleSet};
 use lvs_vip::guard::{self, TakeoverStage};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -177,7 +171,7 @@ async fn return_kernel(
     let mut warnings = Vec::new();
     let lo_vips =
         if record.vip_copies.is_empty() { record.lo_vips.clone() } else { BTreeSet::new() };
-    let handed = reconcile::hand_back(&agent.config.data_dir, services, lo_vips);
+    let handed = lvs_reconcile::hand_back(&agent.config.data_dir, services, lo_vips);
     warnings.extend(handed.await.err().map(|error| with_sources(&error)));
     if !is_running {
         // Read before keepalived starts, since it removes the VIPs for a moment.

@@ -88,7 +88,7 @@ use lvs_base::io::{
     privilege::{AGENT, drop_privileges},
     runner_channel::{ROOT_RUNNER_FD, RUNNER_FD},
 };
-use lvs_dataplane::kernel::io::load_modules;
+use lvs_kernel::io::load_modules;
 use std::sync::Arc;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 

@@ -53,13 +53,13 @@ use lvs_base::{
     tasks::blocking,
 };
 use lvs_cluster::{members::Backup, raft::Discarded};
-use lvs_dataplane::kernel::{IpvsState, WantedConnections};
-use lvs_diagnostics::ConditionBoard;
+use lvs_config::{AgentConfig, cluster::SingleEdit};
 use lvs_events::EventHistory;
+use lvs_host::ConditionBoard;
+use lvs_kernel::{IpvsState, WantedConnections};
 use lvs_model::{
     IdentityName, Level, NodeName, Role, Roles, ServiceName, TimingProfile, TokenId, VipName,
     codec,
-    config::{AgentConfig, cluster::SingleEdit},
     shared::Shared,
     state::{ClusterState, Command, RuleSet, SecurityChange, Warning},
 };

@@ -1,7 +1,7 @@
 //! Posts the faults of the worker process, which outlast its member.
 
 use lvs_base::build_info;
-use lvs_diagnostics::ConditionBoard;
+use lvs_host::ConditionBoard;
 use lvs_model::{Code, Fault, Subject};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;

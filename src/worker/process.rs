@@ -31,8 +31,7 @@ use crate::{
 use lvs_base::{
     build_info,
     errors::with_sources,
-    io::memory,
-    io::{follow::restart_on_change, task_thread::TaskThread},
+    io::{follow::restart_on_change, memory, task_thread::TaskThread},
     tasks::{TaskFault, Tasks},
 };
 use lvs_cluster::{
@@ -40,10 +39,11 @@ use lvs_cluster::{
     members::{NodeIdentity, Past},
     raft::{RaftFault, StoreError},
 };
-use lvs_dataplane::kernel::io::address::is_local_address;
-use lvs_diagnostics::ConditionBoard;
+use lvs_config::AgentConfig;
 use lvs_health::{RunnerChannelError, ScriptRunner};
-use lvs_model::{Level, config::AgentConfig};
+use lvs_host::ConditionBoard;
+use lvs_kernel::io::address::is_local_address;
+use lvs_model::Level;
 use lvs_vip::guard::{ChannelError, GuardChannel, OtherBuild, guard_version, is_withdrawn};
 use std::{sync::Arc, time::Duration};
 use tokio::{

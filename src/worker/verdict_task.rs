@@ -11,12 +11,12 @@ use lvs_cluster::{
     gossip::ClusterView,
     raft::{ProposeError, RaftNode},
 };
-use lvs_dataplane::reconcile::short_pools;
 use lvs_model::{
     NodeName, ServiceName,
     state::{ClusterState, Command, Target, Verdict, VerdictChange},
     verdict::{self, Damping, LostObservers, ObserverPool},
 };
+use lvs_reconcile::short_pools;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;

@@ -1,10 +1,8 @@
 //! The manual's configuration examples are valid, and the reference examples lack no key.
 
 use crate::{assert_none, pages};
-use lvs_model::{
-    config::{AgentConfig, Problems, agent_file::TEMPLATE, cluster, schema},
-    state::RuleSet,
-};
+use lvs_config::{AgentConfig, Problems, agent_file::TEMPLATE, cluster, schema};
+use lvs_model::state::RuleSet;
 
 pub const AGENT: &str = "roles = ['director']\naddress = '10.0.0.11'\n";
 pub const VIP: &str = "[[vip]]\nname = 'web'\naddresses = ['10.0.0.100']\ninterface = 'eth0'\n";

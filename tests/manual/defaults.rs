@@ -4,10 +4,7 @@ use crate::{
     assert_none,
     configuration::{AGENT, SERVERS, SERVICE, VIP},
 };
-use lvs_model::config::{
-    AgentConfig, Problems, cluster,
-    schema::{self, Section},
-};
+use lvs_config::{AgentConfig, Problems, cluster, schema, schema::Section};
 
 const SERVER: &str = "[[service.server]]\nname = 'r1'\naddress = '10.0.0.21'\n";
 const VRRP: &str = "[vip.vrrp]\nvrid = 1\n";

@@ -19,7 +19,7 @@ file() {
 }
 vips_alone >"$SCRATCH/none.toml"
 for host in d1 d2; do
-  setting $host 'log = "info,lvs_cluster::raft::io::state_machine=debug,lvs_dataplane::reconcile::task=debug"'
+  setting $host 'log = "info,lvs_cluster::raft::io::state_machine=debug,lvs_reconcile::task=debug"'
 done
 form-cluster --hosts d1,d2,r1 "$SCRATCH/none.toml" || give_up "no cluster"
 

@@ -26,7 +26,7 @@ file() {
   done
 }
 vips_alone >"$SCRATCH/none.toml"
-setting d1 'log = "info,lvs_cluster::raft::io::state_machine=debug,lvs_dataplane::reconcile::task=debug"'
+setting d1 'log = "info,lvs_cluster::raft::io::state_machine=debug,lvs_reconcile::task=debug"'
 form-cluster --hosts d1,r1 "$SCRATCH/none.toml" || give_up "no cluster of a director and another node"
 
 # Adding a server makes the kernel scan all recently removed ones, so start each round with fresh

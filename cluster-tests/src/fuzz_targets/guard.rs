@@ -2,10 +2,10 @@
 
 use super::{Target, encoded, round_trip, sample};
 use lvs_base::io::runner_channel::MAX_REPORT_BYTES;
-use lvs_dataplane::kernel::fence::Packets;
 use lvs_health::testing::{
     MAX_RUN_BYTES, Program, RunId, ScriptEnd, ScriptReport, ScriptRequest, ScriptSubject,
 };
+use lvs_kernel::fence::Packets;
 use lvs_model::{
     Fitness, GroupMove, Holding, MoveState, MoveSubject, NodeId, ScriptName, TimingProfile,
     VipGroup, VrrpPriority,

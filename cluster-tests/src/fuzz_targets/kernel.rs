@@ -1,7 +1,7 @@
 //! Fuzz targets for IPVS netlink responses.
 
 use super::{Outcome, Target, rejected};
-use lvs_dataplane::kernel::{
+use lvs_kernel::{
     Dest, DestKey, IpvsStep, ServiceKey, ServiceOptions,
     io::{
         frame::{Attributes, frames},
@@ -84,8 +84,8 @@ fn info() -> Vec<u8> {
 
 /// Prefixes a generic netlink header.
 fn answer(attributes: &Attributes) -> Vec<u8> {
-    let request = lvs_dataplane::kernel::io::frame::Request::new(30, 1, attributes);
-    request.with_sequence(1).skip(lvs_dataplane::kernel::io::frame::HEADER_BYTES).collect()
+    let request = lvs_kernel::io::frame::Request::new(30, 1, attributes);
+    request.with_sequence(1).skip(lvs_kernel::io::frame::HEADER_BYTES).collect()
 }
 
 fn frame_seeds() -> Vec<Vec<u8>> {

@@ -1,13 +1,13 @@
 //! Sample values with every field populated, used as fuzzing seeds.
 
-use lvs_model::state::fixture::without_failure_policies;
+use lvs_config::cluster;
 use lvs_model::{
     Access, Fingerprint, IdentityName, KeyId, LeaseMembership, MaintenanceChange, MembershipId,
     NodeId, NodeRecord, PublicKey, Role, Roles, Secret, ServerSelector, TimingProfile, TokenId,
     Weight,
-    config::cluster,
     state::{
         ClusterState, Command, Joining, RuleSet, SecurityChange, Target, Verdict, VerdictChange,
+        fixture::without_failure_policies,
         security::{Founding, KeyRing, RemoteIdentity, Token, TokenUse},
     },
 };

@@ -9,13 +9,10 @@ use lvs_cluster::gossip::{
         signature::{self, StateAuthor},
     },
 };
+use lvs_config::{AgentConfig, Problems, cluster, cluster::MAX_FILE_BYTES};
 use lvs_model::{
     Access, Degraded, Fingerprint, Fitness, Holding, IpPrefix, KeyId, Lan, Mac, NeighbourReport,
     NodeId, NodeName, NodeNetwork, PublicKey,
-    config::{
-        AgentConfig, Problems,
-        cluster::{self, MAX_FILE_BYTES},
-    },
     verdict::{BLOCK_BITS, HealthState, Observation, UpBitmap},
 };
 use lvs_transport::{node_key::NodeKey, token::JoinToken};

@@ -2,7 +2,7 @@
 //! the revisions in order, with its own delay.
 
 use super::rng::SimRng;
-use lvs_dataplane::kernel::fence::Packets;
+use lvs_kernel::fence::Packets;
 use lvs_model::{NodeId, OnQuorumLoss, VipGroup, VipName, VrrpPriority};
 use lvs_vip::guard::{Placement, protocol::GroupSpec};
 use std::{collections::BTreeSet, net::IpAddr, time::Duration};

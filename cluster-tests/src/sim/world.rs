@@ -10,7 +10,7 @@ use super::{
     rng::SimRng,
     rules::Rules,
 };
-use lvs_dataplane::kernel::io::address::lifetime;
+use lvs_kernel::io::address::lifetime;
 use lvs_model::{LeaseMembership, NodeId, VipName};
 use lvs_vip::{
     guard::{GroupEvent, GuardEffect, Placement, protocol::GroupSpec},

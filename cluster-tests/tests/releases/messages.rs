@@ -16,8 +16,8 @@ use lvs_cluster::{
     raft::testing::{FetchState, Propose},
     rpc::{Accepted, BulkRequest, Hello, Rpc, RpcRequest, RpcResponse},
 };
-use lvs_dataplane::kernel::SyncedConnection;
 use lvs_handover::{Handover, MoveVip};
+use lvs_kernel::SyncedConnection;
 use lvs_model::{Level, codec, state::Command};
 use lvs_queries::{MachineQuery, ZeroCounters};
 use lvs_vip::{guard::ClockStamp, lease::LeaseMessage};

@@ -29,11 +29,6 @@ pub fn find_between_modules(sources: &[Source]) -> BTreeSet<Vec<String>> {
     find_among(sources, 2)
 }
 
-/// Like [`find`], but each child of a top-level module counts as one file.
-pub fn find_between_submodules(sources: &[Source]) -> BTreeSet<Vec<String>> {
-    find_among(sources, 3)
-}
-
 /// Merges the modules whose paths agree in their first `segments`.
 fn find_among(sources: &[Source], segments: usize) -> BTreeSet<Vec<String>> {
     let modules: BTreeMap<ModulePath, Module> = sources

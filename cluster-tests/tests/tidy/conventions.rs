@@ -22,8 +22,8 @@ const ASYNC_CODE: &[(&str, &str)] = &[
     ("src/cluster/members/rejoin.rs", "calls the directors"),
     ("src/cluster/raft/node.rs", "the handle to openraft"),
     ("src/cluster/raft/proposer.rs", "waits for commits"),
-    ("src/dataplane/kernel/fake.rs", "simulates a slow kernel"),
-    ("src/dataplane/kernel/remnants", "consists of kernel requests"),
+    ("src/kernel/fake.rs", "simulates a slow kernel"),
+    ("src/kernel/remnants", "consists of kernel requests"),
     ("src/takeover", "waits for keepalived, the agent and the kernel"),
     ("src/vip/guard/event_loop.rs", "the guard's event loop"),
     ("src/vip/guard/executor.rs", "carries out the state machines' effects"),
@@ -38,10 +38,7 @@ const ASYNC_CODE: &[(&str, &str)] = &[
 /// Code that spawns a task without `Tasks`, and why the end of that task is still noticed.
 const DIRECT_SPAWNS: &[(&str, &str)] = &[
     ("src/base/tasks.rs", "implements `Tasks`"),
-    (
-        "src/dataplane/kernel/addresses/io/address.rs",
-        "the next request replaces a dead netlink socket",
-    ),
+    ("src/kernel/addresses/io/address.rs", "the next request replaces a dead netlink socket"),
     ("src/cluster/raft/task.rs", "the shutdown task reports its own end"),
     ("src/cluster/rpc/io/server.rs", "serves one connection"),
     ("src/cluster/rpc/io/pool.rs", "callers are notified when their connection closes"),
@@ -153,7 +150,7 @@ fn tasks_io_and_tests_may_wait() {
         ("src/health/task.rs", waits),
         ("src/worker/a_task.rs", waits),
         ("src/handover/a_io.rs", waits),
-        ("src/dataplane/kernel/io/a.rs", waits),
+        ("src/kernel/io/a.rs", waits),
         ("src/api/a.rs", waits),
         ("src/model/a.rs", "//! a\n#[cfg(test)]\nmod tests { async fn f() { x().await } }"),
     ] {

@@ -113,25 +113,14 @@ fn no_import_circles() {
 }
 
 #[test]
-fn no_circles_between_the_modules_of_worker_and_diagnostics() {
-    for folder in ["src/worker/", "src/diagnostics/"] {
+fn no_circles_between_the_modules_of_large_crates() {
+    for name in ["api", "config", "diagnostics", "probes", "worker"] {
         let mut files = sources(".rs");
-        files.retain(|source| source.path.starts_with(folder));
+        files.retain(|source| source.path.starts_with(&format!("src/{name}/")));
         assert_none(
             circles::find_between_modules(&files).iter().map(|circle| circle.join("\n") + "\n"),
         );
     }
-}
-
-#[test]
-fn no_circles_between_the_configuration_parsers() {
-    let mut files = sources(".rs");
-    files.retain(|source| source.path.starts_with("src/model/config/"));
-    // The schema lists the parsers' check types, and the parsers take hints from the schema.
-    files.retain(|source| !source.path.starts_with("src/model/config/schema"));
-    assert_none(
-        circles::find_between_submodules(&files).iter().map(|circle| circle.join("\n") + "\n"),
-    );
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::blocks::{names, paragraph, table};
 use crate::formats::COLUMNS;
-use lvs_model::config::schema::{Key, Section, check_types};
+use lvs_config::schema::{Key, Section, check_types};
 use std::collections::BTreeSet;
 
 pub fn sections(sections: &[Section]) -> String {

@@ -4,7 +4,7 @@ use crate::{
     MovedConnections,
     status::{BgpDirector, VipStatus, VrrpState, VrrpStatus},
 };
-use lvs_dataplane::kernel::MAX_COPIED_CONNECTIONS;
+use lvs_kernel::MAX_COPIED_CONNECTIONS;
 use lvs_model::{
     NodeName,
     bgp::{Evidence, Route},

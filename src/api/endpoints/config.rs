@@ -21,18 +21,13 @@ use axum::{
 };
 use futures_util::future::BoxFuture;
 use lvs_base::clock::{BootClock, Clock};
+use lvs_config::{
+    Budget, Files, Problems, Share, cluster, cluster::SingleEdit, diff, pitfalls, undone_edits,
+};
 use lvs_model::{
-    Labels, ServiceName,
-    config::{
-        Budget, Files, Problems, Share,
-        cluster::{self, SingleEdit},
-        pitfalls,
-    },
-    is_default,
+    Labels, ServiceName, is_default,
     shared::Shared,
-    state::{
-        ChangeSource, ClusterState, Difference, RuleSet, Warning, diff, removals, undone_edits,
-    },
+    state::{ChangeSource, ClusterState, Difference, RuleSet, Warning, removals},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

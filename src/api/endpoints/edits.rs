@@ -11,11 +11,8 @@ use crate::{
     route::ApiRoute,
 };
 use axum::{Json, extract::State};
-use lvs_model::{
-    config::cluster::{EditAction, Item, ItemKind, SingleEdit},
-    is_default,
-    state::ChangeSource,
-};
+use lvs_config::cluster::{EditAction, Item, ItemKind, SingleEdit};
+use lvs_model::{is_default, state::ChangeSource};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

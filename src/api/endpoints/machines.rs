@@ -13,8 +13,8 @@ use axum::{
     Json,
     extract::{Query, State},
 };
-use lvs_dataplane::kernel::{IpvsState, Listing, ServiceKey, WantedConnections};
 use lvs_events::EventHistory;
+use lvs_kernel::{IpvsState, Listing, ServiceKey, WantedConnections};
 use lvs_model::{NodeName, Protocol};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

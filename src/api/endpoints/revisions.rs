@@ -18,11 +18,12 @@ use axum::{
     extract::{Query, State},
 };
 use lvs_base::clock::{BootClock, Clock};
+use lvs_config::diff;
 use lvs_model::{
     NodeName, ServerName, ServiceName, is_default,
     state::{
         ChangeNote, ChangeSource, ClusterState, CommandRefusal, Difference, Revision,
-        RevisionStanding, diff,
+        RevisionStanding,
     },
 };
 use schemars::JsonSchema;

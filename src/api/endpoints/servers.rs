@@ -11,11 +11,11 @@ use crate::{
     handler::{Api, JsonBody, UrlQuery, require_range, slow_read},
     limits::CHANGE_DEADLINE,
     route::ApiRoute,
+    status::MaintenanceStatus,
 };
 use axum::{Json, extract::State};
 use lvs_model::{
-    Claim, Halt, Maintenance, MaintenanceChange, NodeName, ServerName, ServerSelector, ServiceName,
-    state::Target,
+    MaintenanceChange, NodeName, ServerName, ServerSelector, ServiceName, state::Target,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -108,42 +108,6 @@ pub struct ServerOfService {
 impl From<Target> for ServerOfService {
     fn from(target: Target) -> Self {
         Self { service: target.service, server: target.server }
-    }
-}
-
-/// A server's overrides, as shown in `status`.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-pub struct MaintenanceStatus {
-    /// `drained` or `disabled`. `None` if only the weight is overridden.
-    pub state: Option<Halt>,
-    /// Time at which `state` was set.
-    pub since_unix_s: Option<u64>,
-    /// Overrides the configured weight while the server is in service.
-    pub weight: Option<u16>,
-    /// Time at which `weight` was set.
-    pub weight_since_unix_s: Option<u64>,
-    /// Open connections and UDP flows from all directors. `None` if unknown: `GET /v1/maintenance`
-    /// queries the directors, but `GET /v1/status` does not.
-    pub connections: Option<u64>,
-    /// The node whose maintenance keeps it drained.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub node: Option<NodeName>,
-    /// Everyone who has asked for `state`, earliest first. Empty below cluster level 5.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub claims: Vec<Claim>,
-}
-
-impl From<Maintenance> for MaintenanceStatus {
-    fn from(maintenance: Maintenance) -> Self {
-        Self {
-            state: maintenance.halt.map(|halt| halt.value),
-            since_unix_s: maintenance.halt.map(|halt| halt.unix_s),
-            weight: maintenance.weight.map(|weight| weight.value.0),
-            weight_since_unix_s: maintenance.weight.map(|weight| weight.unix_s),
-            connections: None,
-            node: None,
-            claims: maintenance.claims,
-        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! States of one cluster with the ratings that every view must show, for tests.
 
 use super::{Health, Rating, Rotation, ServerStatus, Status, VerdictStatus, sample};
-use crate::endpoints::servers::MaintenanceStatus;
+use crate::status::MaintenanceStatus;
 use lvs_model::{Condition, Halt, Scope, Severity};
 
 /// A status, and the ratings of its VIP group `web`, its service `http`, its server `http/r1` and

@@ -1,6 +1,6 @@
 //! IPVS connections, counters and rates in the response of `GET /v1/status`.
 
-use lvs_dataplane::kernel::Counters;
+use lvs_kernel::Counters;
 use lvs_model::NodeName;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

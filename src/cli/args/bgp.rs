@@ -23,7 +23,7 @@ pub struct BgpConfigArgs {
         value_name = "ADDRESS",
         value_delimiter = ',',
         requires = "remote_as",
-        value_parser = lvs_model::config::value::host_address
+        value_parser = lvs_config::value::host_address
     )]
     pub neighbor: Vec<IpAddr>,
     /// With --neighbor: the routers' AS number.

@@ -2,10 +2,8 @@
 
 use super::parse::roles;
 use clap::Args as ClapArgs;
-use lvs_model::{
-    NodeName, Roles, TimingProfile, ZoneName,
-    config::value::{interface, node_address},
-};
+use lvs_config::value::{interface, node_address};
+use lvs_model::{NodeName, Roles, TimingProfile, ZoneName};
 use std::net::SocketAddr;
 
 /// Arguments of `configure`.

@@ -2,10 +2,8 @@
 
 use super::parse::roles;
 use clap::Args as ClapArgs;
-use lvs_model::{
-    Roles,
-    config::value::{interface, node_address},
-};
+use lvs_config::value::{interface, node_address};
+use lvs_model::Roles;
 use std::net::SocketAddr;
 
 /// Arguments of `doctor`.

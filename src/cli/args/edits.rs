@@ -3,10 +3,8 @@
 use super::changes::{ChangeArgs, GuardArgs, WaitArgs};
 use clap::{Args as ClapArgs, Subcommand};
 use lvs_api::EditRequest;
-use lvs_model::{
-    ServiceName,
-    config::cluster::{EditAction, ItemKind},
-};
+use lvs_config::cluster::{EditAction, ItemKind};
+use lvs_model::ServiceName;
 use std::collections::BTreeMap;
 
 /// A subcommand of any kind of item.

@@ -2,7 +2,8 @@
 
 use super::ipvs::IpvsRestoreArgs;
 use clap::{Args as ClapArgs, Subcommand};
-use lvs_model::{NodeName, config::value};
+use lvs_config::value;
+use lvs_model::NodeName;
 use std::{net::IpAddr, path::PathBuf};
 
 /// Subcommands of `import`.

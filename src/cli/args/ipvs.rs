@@ -160,10 +160,10 @@ pub struct IpvsRestoreArgs {
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
     /// The directors' interface for the VIPs [default: the one that the script uses, or eth0].
-    #[arg(long, value_name = "NAME", value_parser = lvs_model::config::value::interface)]
+    #[arg(long, value_name = "NAME", value_parser = lvs_config::value::interface)]
     pub interface: Option<String>,
     /// An additional VIP, for firewall-mark services.
-    #[arg(long, value_name = "ADDRESS", value_parser = lvs_model::config::value::ip_address)]
+    #[arg(long, value_name = "ADDRESS", value_parser = lvs_config::value::ip_address)]
     pub vip: Vec<IpAddr>,
     /// Write to this file instead of stdout.
     #[arg(long, short, value_name = "FILE")]

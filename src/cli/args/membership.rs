@@ -2,7 +2,8 @@
 
 use super::changes::GuardArgs;
 use clap::Args as ClapArgs;
-use lvs_model::{Level, config::value::node_address};
+use lvs_config::value::node_address;
+use lvs_model::Level;
 use std::{fmt, net::SocketAddr, path::PathBuf, str::FromStr};
 
 /// Arguments of `init`.

@@ -5,7 +5,8 @@
 
 use super::{Args, ObjectKind, help};
 use clap::{Arg, Command, CommandFactory, FromArgMatches};
-use lvs_model::{NodeName, ServerSelector, ServiceName, VipName, config::value::lower_case_name};
+use lvs_config::value::lower_case_name;
+use lvs_model::{NodeName, ServerSelector, ServiceName, VipName};
 use std::{any::TypeId, ffi::OsString, str::FromStr};
 
 /// Commands whose name is that of no member.

@@ -1,6 +1,7 @@
 //! Value parsers that several commands share.
 
-use lvs_model::{DurationText, LabelName, LabelValue, Role, Roles, config::value};
+use lvs_config::value;
+use lvs_model::{DurationText, LabelName, LabelValue, Role, Roles};
 use std::time::Duration;
 
 pub(super) fn seconds(text: &str) -> Result<Duration, String> {

@@ -16,7 +16,7 @@ pub struct RealserverScriptArgs {
         value_name = "ADDRESS",
         value_delimiter = ',',
         required = true,
-        value_parser = lvs_model::config::value::ip_address
+        value_parser = lvs_config::value::ip_address
     )]
     pub vip: Vec<IpAddr>,
     /// Forwarding method, as `forward` in the cluster file.

@@ -1,12 +1,14 @@
 //! Arguments and help of `node`, `token`, `identity`, `keys` and `ca`.
 
-use super::changes::GuardArgs;
-use super::parse::{label, roles};
+use super::{
+    changes::GuardArgs,
+    parse::{label, roles},
+};
 use clap::{Args as ClapArgs, Subcommand};
 use lvs_api::{IDENTITY_TTL_S, TOKEN_TTL_S, TOKEN_USES};
+use lvs_config::value::lower_case_name;
 use lvs_model::{
     Access, DurationText, IdentityName, LabelName, LabelValue, Labels, NodeName, Roles, TokenId,
-    config::value::lower_case_name,
 };
 use std::{collections::BTreeSet, ops::RangeInclusive, path::PathBuf, time::Duration};
 

@@ -3,9 +3,8 @@
 use super::{changes::GuardArgs, parse::timeout};
 use clap::{Args as ClapArgs, ValueEnum};
 use lvs_api::MaintenanceRequest;
-use lvs_model::{
-    MaintenanceChange, NodeName, ServerSelector, ServiceName, config::value::lower_case_name,
-};
+use lvs_config::value::lower_case_name;
+use lvs_model::{MaintenanceChange, NodeName, ServerSelector, ServiceName};
 use std::{path::PathBuf, time::Duration};
 
 /// Arguments of `explain`.

@@ -2,7 +2,8 @@
 
 use super::membership::TokenText;
 use clap::Args as ClapArgs;
-use lvs_model::{NodeName, TrackName, config::value::node_address};
+use lvs_config::value::node_address;
+use lvs_model::{NodeName, TrackName};
 use std::{net::SocketAddr, path::PathBuf};
 
 /// Arguments of `takeover`.

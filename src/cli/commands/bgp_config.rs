@@ -6,10 +6,8 @@ use crate::{
     args::BgpConfigArgs,
     bgp::{Peering, configuration},
 };
-use lvs_model::{
-    bgp::Neighbor,
-    config::{AgentConfig, load_agent},
-};
+use lvs_config::{AgentConfig, load_agent};
+use lvs_model::bgp::Neighbor;
 use std::net::IpAddr;
 
 pub(super) fn run(args: &Args, opts: &BgpConfigArgs) -> Result<Exit, CommandFailure> {

@@ -13,10 +13,10 @@ use lvs_base::{
     io::privilege::{AGENT, drop_privileges},
     tasks::Tasks,
 };
+use lvs_config::{LoadError, cluster, load_agent};
 use lvs_health::{ProbeOutcome, ScriptRunner, probe, restrict_check_files};
 use lvs_model::{
     Check, CheckKind, ServerName, ServerSelector, ServiceName, ShellCommand,
-    config::{LoadError, cluster, load_agent},
     state::{RuleSet, Target},
     verdict::check_address,
 };

@@ -14,24 +14,21 @@ use crate::{
 };
 use file::ExistingFile;
 use lvs_api::Client;
-use lvs_base::errors::with_sources;
-use lvs_base::io::systemctl;
+use lvs_base::{errors::with_sources, io::systemctl};
 use lvs_cluster::members::NodeIdentity;
-use lvs_dataplane::kernel::{
+use lvs_config::{
+    AgentConfig,
+    agent::{DEFAULT_DATA_DIR, DEFAULT_FILE},
+    agent_file::{AgentFile, short_address},
+    parse_agent,
+    value::DEFAULT_PORT,
+};
+use lvs_kernel::{
     Family,
     io::{host_network, primary_name},
     own_address::{ChosenAddress, NoAddress, WantedAddress, choose},
 };
-use lvs_model::{
-    Role, Roles,
-    config::{
-        AgentConfig,
-        agent::{DEFAULT_DATA_DIR, DEFAULT_FILE},
-        agent_file::{AgentFile, short_address},
-        parse_agent,
-        value::DEFAULT_PORT,
-    },
-};
+use lvs_model::{Role, Roles};
 use std::{
     net::SocketAddr,
     path::{Path, PathBuf},

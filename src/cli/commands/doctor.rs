@@ -19,11 +19,8 @@ use crate::{
     terminal,
 };
 use lvs_api::status::Status;
-use lvs_model::{
-    RealServer, Role, Roles,
-    config::{LoadError, agent::DEFAULT_DATA_DIR, cluster, load_agent},
-    state::RuleSet,
-};
+use lvs_config::{LoadError, agent::DEFAULT_DATA_DIR, cluster, load_agent};
+use lvs_model::{RealServer, Role, Roles, state::RuleSet};
 
 pub(super) async fn run(args: &Args, opts: &DoctorArgs) -> Result<Exit, CommandFailure> {
     require_local(args, "doctor")?;

@@ -3,7 +3,7 @@
 use super::{list, palette, rollout, traffic_guard};
 use crate::{CommandFailure, Exit, args::ItemCommand, render, terminal};
 use lvs_api::Client;
-use lvs_model::config::{Files, cluster::ItemKind};
+use lvs_config::{Files, cluster::ItemKind};
 
 pub(super) async fn run(
     client: &Client,

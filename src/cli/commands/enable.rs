@@ -6,7 +6,7 @@ use lvs_api::{
     Client, ClientError, MaintenanceResponse, NodeTable, ServerOfService, Status,
     status::{ObservationStatus, Rotation, ServerStatus, ServiceStatus, VerdictStatus, VipStatus},
 };
-use lvs_dataplane::kernel::{Listing, ServiceKey};
+use lvs_kernel::{Listing, ServiceKey};
 use lvs_model::{DurationText, MaintenanceChange, NodeName, ServiceName};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -7,7 +7,7 @@ use crate::{
     render, terminal,
 };
 use lvs_api::{Client, ConfirmRequest, DiffQuery, HistoryQuery, RollbackRequest};
-use lvs_model::config::Files;
+use lvs_config::Files;
 
 pub(super) async fn list(client: &Client, args: &HistoryArgs) -> Result<Exit, CommandFailure> {
     let HistoryArgs { revision, limit, diff, json } = *args;

@@ -12,18 +12,14 @@ use crate::{
 };
 use lvs_api::{Client, NodeIpvs, NodeTable, NodeZeroed, ZeroRequest};
 use lvs_base::{io::port_names::PortNames, text::decode};
-use lvs_dataplane::{
-    kernel::{
-        IpvsState, Listing, ServiceKey, WantedConnections,
-        io::{Ipvs, connections},
-    },
-    reconcile::full_table,
-};
+use lvs_config::{cluster, value::MAX_ADDRESSES};
 use lvs_import::ipvsadm::{self, ImportOptions, Resolver};
-use lvs_model::{
-    NodeName, Thresholds,
-    config::{cluster, value::MAX_ADDRESSES},
+use lvs_kernel::{
+    IpvsState, Listing, ServiceKey, WantedConnections,
+    io::{Ipvs, connections},
 };
+use lvs_model::{NodeName, Thresholds};
+use lvs_reconcile::full_table;
 use serde_json::json;
 use std::{
     cell::RefCell,

@@ -9,7 +9,7 @@ use crate::{
     progress, terminal,
 };
 use lvs_api::{Client, ClientError, JoinClusterRequest, JoinClusterResponse, Status};
-use lvs_model::config::read_bytes;
+use lvs_config::read_bytes;
 use lvs_transport::token::JoinToken;
 use std::{fs::File, io::stdin, net::SocketAddr, path::Path, time::Duration};
 use tokio::time::{Instant, sleep};

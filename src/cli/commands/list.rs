@@ -11,7 +11,8 @@ use lvs_api::{
     Client, Status,
     status::{NodeStatus, ServerStatus},
 };
-use lvs_model::{Labels, Role, ServiceName, config::cluster::ItemKind};
+use lvs_config::cluster::ItemKind;
+use lvs_model::{Labels, Role, ServiceName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 

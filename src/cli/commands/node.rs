@@ -7,7 +7,8 @@ use crate::{
     render, terminal,
 };
 use lvs_api::{Client, LabelRequest, MemberPlanRequest};
-use lvs_model::{NodeName, Role, config::cluster, describe_labels};
+use lvs_config::cluster;
+use lvs_model::{NodeName, Role, describe_labels};
 
 pub(super) async fn run(client: &Client, command: &NodeCommand) -> Result<Exit, CommandFailure> {
     match command {

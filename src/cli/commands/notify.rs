@@ -13,9 +13,10 @@ use lvs_base::{
     io::privilege::{AGENT, drop_privileges},
     tasks::Tasks,
 };
+use lvs_config::load_agent;
 use lvs_events::delivery::{ReceiverClient, send_test};
 use lvs_health::ScriptRunner;
-use lvs_model::{EventReceiver, NotifyTarget, config::load_agent};
+use lvs_model::{EventReceiver, NotifyTarget};
 use tokio_util::sync::CancellationToken;
 
 pub(super) async fn test(args: &Args, opts: &NotifyTestArgs) -> Result<Exit, CommandFailure> {

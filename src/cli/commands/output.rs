@@ -1,7 +1,7 @@
 //! The forms of output that all commands share.
 
 use crate::{CommandFailure, Exit, terminal};
-use lvs_model::config::cluster;
+use lvs_config::cluster;
 use serde::Serialize;
 use serde_json::json;
 use std::{

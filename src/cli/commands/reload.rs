@@ -8,8 +8,8 @@ use super::{
 use crate::{Args, CommandFailure, Exit, args::ReloadArgs, terminal};
 use clap::Parser;
 use lvs_api::{Client, ClientError, ClusterFileOutcome, ReloadResponse};
-use lvs_dataplane::kernel::io::process_control::ListedProcess;
-use lvs_model::config::{agent::DEFAULT_DATA_DIR, load_agent};
+use lvs_config::{agent::DEFAULT_DATA_DIR, load_agent};
+use lvs_kernel::io::process_control::ListedProcess;
 use lvs_vip::guard;
 
 pub(super) async fn run(global: &Args, args: &ReloadArgs) -> Result<Exit, CommandFailure> {

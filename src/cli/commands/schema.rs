@@ -5,7 +5,7 @@ use crate::{
     CommandFailure, Exit,
     args::{SchemaArgs, SchemaKind},
 };
-use lvs_model::config::schema::{agent_schema, cluster_schema};
+use lvs_config::schema::{agent_schema, cluster_schema};
 
 pub(super) fn run(args: &SchemaArgs) -> Result<Exit, CommandFailure> {
     let schema = match args.kind {

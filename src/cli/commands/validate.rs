@@ -13,13 +13,13 @@ use lvs_base::{
     text::{Format, decode},
 };
 use lvs_cluster::members::enrol::SecretProblem;
+use lvs_config::{
+    AgentConfig, Files, LoadError, cluster, decode_file, load_agent, mysql_port, parse_agent,
+    read_agent_from,
+};
 use lvs_health::script_runner::refused_commands;
 use lvs_model::{
     Fault, Service,
-    config::{
-        AgentConfig, Files, LoadError, cluster, decode_file, load_agent, mysql_port, parse_agent,
-        read_agent_from,
-    },
     state::{RuleSet, join_abbreviated, removals},
 };
 use lvs_transport::files;
@@ -111,7 +111,7 @@ fn validate_cluster(files: Files, prune: bool, is_json: bool) -> Result<Exit, Co
     let file_name = files.name();
     let mut warnings = if prune { Vec::new() } else { removals(&RuleSet::default(), &rules) };
     warnings.extend(mysql_port::bare_checks(&rules));
-    warnings.extend(lvs_model::config::pitfalls(&rules));
+    warnings.extend(lvs_config::pitfalls(&rules));
     let notes = Vec::from_iter(unchecked_note(&rules));
     if is_json {
         print_json(&serde_json::json!({

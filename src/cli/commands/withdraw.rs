@@ -5,7 +5,7 @@ use super::{print_json, traffic_guard};
 use crate::{CommandFailure, Exit, args::WithdrawArgs, progress, terminal};
 use lvs_api::{Client, ClientError, WithdrawResponse};
 use lvs_base::errors::with_sources;
-use lvs_dataplane::reconcile;
+
 use lvs_vip::guard::{self, DataDirLock, LockError};
 use std::{path::Path, time::Duration};
 use tokio::time::{Instant, sleep};
@@ -100,7 +100,7 @@ async fn clean_up_locally(data_dir: &Path) -> Result<LocalCleanup, CommandFailur
         Err(error) => return Err(failed(&error)),
     };
     let swept = guard::sweep_leftovers(data_dir).await.map_err(|error| failed(&error))?;
-    let reverted = reconcile::restore_kernel(data_dir).await.map_err(|error| failed(&error))?;
+    let reverted = lvs_reconcile::restore_kernel(data_dir).await.map_err(|error| failed(&error))?;
     Ok(LocalCleanup::Done(swept + reverted))
 }
 

@@ -1,11 +1,9 @@
 //! Renders the result of `configure`.
 
 use super::text::clean;
-use lvs_dataplane::kernel::own_address::AddressSource;
-use lvs_model::{
-    NodeName, Role, Roles,
-    config::{agent::DEFAULT_FILE, agent_file::short_address},
-};
+use lvs_config::{agent::DEFAULT_FILE, agent_file::short_address};
+use lvs_kernel::own_address::AddressSource;
+use lvs_model::{NodeName, Role, Roles};
 use serde::Serialize;
 use std::{
     net::SocketAddr,

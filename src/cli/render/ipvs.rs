@@ -1,7 +1,7 @@
 //! Renders IPVS tables in the formats of ipvsadm(8).
 
 use lvs_base::io::port_names::PortNames;
-use lvs_dataplane::kernel::{
+use lvs_kernel::{
     Connection, Counters, Dest, Family, Forward, ListedDest, ListedService, Listing, ServiceKey,
     ServiceOptions, SyncDaemon, Timeouts,
 };

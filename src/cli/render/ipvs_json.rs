@@ -2,7 +2,7 @@
 
 use super::ipvs::{flags_of, mask_of};
 use crate::args::IpvsListArgs;
-use lvs_dataplane::kernel::{
+use lvs_kernel::{
     Connection, Counters, Family, Forward, IpvsState, ListedDest, ListedService, Listing,
     ServiceKey,
 };

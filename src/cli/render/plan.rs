@@ -2,9 +2,9 @@
 
 use super::text::{Palette, Tone, clean};
 use lvs_api::{ApplyResponse, PlanResponse};
+use lvs_config::{Files, cluster::SourceMap};
 use lvs_model::{
     DurationText,
-    config::{Files, cluster::SourceMap},
     state::{Difference, Warning},
 };
 use std::time::Duration;

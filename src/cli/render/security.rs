@@ -9,9 +9,8 @@ use lvs_api::{
     CreatedToken, IdentityStatus, InitResponse, Status, TokenStatus,
     status::{ClusterStatus, NodeStatus},
 };
-use lvs_model::{
-    Access, Labels, NodeName, Role, Roles, config::value::DEFAULT_PORT, describe_labels,
-};
+use lvs_config::value::DEFAULT_PORT;
+use lvs_model::{Access, Labels, NodeName, Role, Roles, describe_labels};
 use std::net::SocketAddr;
 
 /// Renders the result of `init`, with the `join` command for the other nodes.

@@ -4,7 +4,8 @@ use super::{
     doctor::{DoctorFinding, finding},
     text::{Palette, Tone, clean},
 };
-use lvs_model::{VipName, config::agent_file::short_address};
+use lvs_config::agent_file::short_address;
+use lvs_model::VipName;
 use lvs_takeover::{KernelDifference, NextJoin, TakeoverReport};
 use std::collections::BTreeSet;
 

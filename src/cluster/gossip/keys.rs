@@ -41,10 +41,10 @@ mod vip_probes;
 
 use super::view::{NodeInfo, NodeState, NodeView};
 use lvs_base::text::characters::is_unsafe;
+use lvs_config::cluster::MAX_CHECKED;
 use lvs_model::{
     Degraded, Fitness, Holding, NodeNetwork, VipName, Weight,
     bgp::Announcement,
-    config::cluster::MAX_CHECKED,
     state::Target,
     verdict::{HealthState, Observation},
 };

@@ -8,9 +8,9 @@ use super::{
 };
 use crate::{io::BootClock, raft::RaftNode};
 use lvs_base::{clock::Clock, errors::with_sources, repeats::LogThrottles};
+use lvs_config::AgentConfig;
 use lvs_model::{
     NodeRecord,
-    config::AgentConfig,
     state::{Command, Joining},
 };
 use std::{collections::BTreeSet, future::pending, net::SocketAddr, sync::Arc, time::Duration};

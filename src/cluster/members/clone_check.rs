@@ -6,7 +6,8 @@
 use super::message::Locate;
 use crate::{raft::RaftNode, rpc::Peers};
 use lvs_base::io::durable::{self, FileIoError};
-use lvs_model::{NodeName, config::AgentConfig};
+use lvs_config::AgentConfig;
+use lvs_model::NodeName;
 use lvs_transport::{certificate::CertificateSubject, files, tls::Credentials};
 use std::{
     net::SocketAddr,

@@ -2,7 +2,8 @@
 
 use super::{join::JoinSettings, renewal_task};
 use lvs_base::build_info;
-use lvs_model::{NodeName, config::AgentConfig, state::ClusterState};
+use lvs_config::AgentConfig;
+use lvs_model::{NodeName, state::ClusterState};
 use lvs_transport::{tls::Credentials, token::JoinToken};
 use std::{collections::BTreeSet, net::SocketAddr};
 

@@ -8,7 +8,8 @@ use crate::{
     rpc::{PeerStatus, is_plausible},
 };
 use futures_util::future::join_all;
-use lvs_model::{NodeId, config::AgentConfig};
+use lvs_config::AgentConfig;
+use lvs_model::NodeId;
 use std::{
     collections::BTreeSet,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},

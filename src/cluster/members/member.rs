@@ -13,7 +13,8 @@ use crate::{
     raft::{self, MembershipObserver, RaftNode, RaftServer, RaftSettings, RaftStartError},
     rpc::RequestInbox,
 };
-use lvs_model::{NodeName, config::EnrolConfig};
+use lvs_config::EnrolConfig;
+use lvs_model::NodeName;
 use lvs_transport::{bulk_message::BulkInbox, tls::Credentials, token::JoinToken};
 use std::{collections::BTreeSet, io, net::SocketAddr, path::PathBuf, sync::Arc};
 use tokio::{net::TcpListener, sync::watch};

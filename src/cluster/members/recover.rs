@@ -18,10 +18,10 @@ use crate::{
 };
 use futures_util::future::join_all;
 use lvs_base::clock::Clock;
+use lvs_config::AgentConfig;
 use lvs_model::{
     Fingerprint, NodeName, VipName,
     codec::CodecError,
-    config::AgentConfig,
     state::{ClusterState, Joining},
 };
 use lvs_transport::{

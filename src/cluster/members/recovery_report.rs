@@ -5,9 +5,10 @@ use crate::{
     overrides::{administration_lacking_in, overrides, overrides_lacking_in},
     raft::LogPosition,
 };
+use lvs_config::diff;
 use lvs_model::{
     DurationText, NodeName, VipName,
-    state::{ClusterState, diff, join_abbreviated},
+    state::{ClusterState, join_abbreviated},
 };
 use std::{collections::BTreeMap, time::Duration};
 

@@ -17,11 +17,8 @@ use lvs_base::{
     backoff::Backoff, clock::Clock, errors::with_sources, repeats::LogThrottles,
     tasks::send_if_changed,
 };
-use lvs_model::{
-    Fingerprint, NodeRecord, Roles,
-    config::{AgentConfig, agent::TlsConfig},
-    state::ClusterState,
-};
+use lvs_config::{AgentConfig, agent::TlsConfig};
+use lvs_model::{Fingerprint, NodeRecord, Roles, state::ClusterState};
 use lvs_transport::{
     authority::{self, Authority},
     certificate::Certificate,

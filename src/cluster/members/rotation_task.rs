@@ -12,13 +12,10 @@ use lvs_base::{
     errors::with_sources,
     repeats::LogThrottles,
 };
+use lvs_config::AgentConfig;
 use lvs_model::{
     Fingerprint, KeyId, NodeName, Secret,
-    config::AgentConfig,
-    state::{
-        ClusterState, Command, Security, SecurityChange,
-        rotation::{self, RotationStep},
-    },
+    state::{ClusterState, Command, Security, SecurityChange, rotation, rotation::RotationStep},
 };
 use lvs_transport::{
     authority::Authority,

@@ -3,8 +3,8 @@
 
 use super::monitor::{Fact, Facts, Monitor, Readings};
 use lvs_base::clock::BootInstant;
-use lvs_dataplane::reconcile::Drift;
 use lvs_model::{Code, Fault, Subject};
+use lvs_reconcile::Drift;
 use std::time::Duration;
 
 /// The same change must have been reverted this often.

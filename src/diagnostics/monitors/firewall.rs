@@ -2,12 +2,12 @@
 //! clients, and the advertisements of a MASTER's successor.
 
 use super::monitor::{Fact, Facts, FirewallVersion, Monitor, Reading, Readings};
-use crate::host::{
+use lvs_cluster::directors::Unable;
+use lvs_host::{
     HostFacts, local_names,
     traffic::{ExaminedNode, RequiredTraffic, TrafficKind},
 };
-use lvs_cluster::directors::Unable;
-use lvs_dataplane::kernel::io::{Block, ConntrackState};
+use lvs_kernel::io::{Block, ConntrackState};
 use lvs_model::{
     Code, Fault, GroupMode, Service, ServiceName, Subject, VipGroup, VipName, shared::Shared,
 };
@@ -173,13 +173,11 @@ impl Monitor for FirewallMonitor {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::vip_probe::fixture::{agent_config, healthy};
     use lvs_base::clock::BootInstant;
-    use lvs_dataplane::kernel::io::{BlockReason, address::InstalledAddress};
-    use lvs_model::{
-        ForwardMethod, Listener, Ports, Protocol, VrrpInstance, config::AgentConfig,
-        state::fixture::name,
-    };
+    use lvs_config::AgentConfig;
+    use lvs_kernel::io::{BlockReason, address::InstalledAddress};
+    use lvs_model::{ForwardMethod, Listener, Ports, Protocol, VrrpInstance, state::fixture::name};
+    use lvs_probes::vip_probe::fixture::{agent_config, healthy};
 
     /// The cluster uses VRRP, and d1 is MASTER.
     fn facts(me: &str) -> Facts {

@@ -2,8 +2,8 @@
 //! would meet them only during a failover, so they also lower the director's fitness.
 
 use super::monitor::{Fact, Facts, Monitor, Readings};
-use crate::host::{InterfaceObstacle, local_names};
-use lvs_dataplane::kernel::Family;
+use lvs_host::{InterfaceObstacle, local_names};
+use lvs_kernel::Family;
 use lvs_model::{Code, Fault, GroupMode, Penalties, Penalty, Subject, VipName};
 use std::{collections::BTreeSet, time::Duration};
 

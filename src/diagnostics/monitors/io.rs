@@ -2,22 +2,19 @@
 //! does not delay another.
 
 use super::monitor::{Facts, FirewallVersion, IpvsLoad, Reading, Readings};
-use crate::{
-    clients::read_table,
-    host::{certain_blocks, filter_drops, filtered_interfaces},
-};
 use lvs_base::{
     io::write_failures,
     tasks::{blocking, cpu_time_of},
 };
-use lvs_dataplane::kernel::{
+use lvs_config::default_node_name;
+use lvs_host::{certain_blocks, filter_drops, filtered_interfaces, read_table};
+use lvs_kernel::{
     ListedService,
     io::{
         Firewall, Ipvs, NftError, Ruleset, ipvs_uses_conntrack, replaced_keepalived, table_size,
         tcp_sockets,
     },
 };
-use lvs_model::config::default_node_name;
 use lvs_transport::files;
 use lvs_vip::guard::TakeoverStage;
 use std::{

@@ -2,7 +2,7 @@
 //! it. Clients notice nothing until a VIP moves, and keepalived takes it back.
 
 use super::monitor::{Fact, Facts, Monitor, Reading, Readings};
-use lvs_dataplane::kernel::io::replaced_keepalived;
+use lvs_kernel::io::replaced_keepalived;
 use lvs_model::{Code, Fault, Subject};
 use std::{path::Path, time::Duration};
 

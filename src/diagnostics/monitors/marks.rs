@@ -3,7 +3,7 @@
 //! Their packets never reach IPVS, so its counters stay silent, and such a service is not probed.
 
 use super::monitor::{Fact, Facts, Monitor, Reading, Readings};
-use lvs_dataplane::kernel::{ListedService, ServiceKey};
+use lvs_kernel::{ListedService, ServiceKey};
 use lvs_model::{Code, Fault, Listener, ServiceName, Subject};
 use std::{collections::BTreeMap, time::Duration};
 

@@ -1,21 +1,17 @@
 //! What a monitor is, and what it can look at.
 
-use crate::{
-    clients::ConnectionSample,
-    host::{HostFacts, ReversePath},
-};
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::ClusterView;
-use lvs_dataplane::{
-    kernel::{
-        ListedService, Listing, ServiceKey,
-        io::{Block, Firewall, Packet},
-        table_size::LoadedTable,
-    },
-    reconcile::Drift,
-};
+use lvs_config::AgentConfig;
 use lvs_health::TrackStates;
-use lvs_model::{Fault, NodeName, Penalties, Service, config::AgentConfig, state::ClusterState};
+use lvs_host::{ConnectionSample, HostFacts, ReversePath};
+use lvs_kernel::{
+    ListedService, Listing, ServiceKey,
+    io::{Block, Firewall, Packet},
+    table_size::LoadedTable,
+};
+use lvs_model::{Fault, NodeName, Penalties, Service, state::ClusterState};
+use lvs_reconcile::Drift;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,

@@ -1,7 +1,7 @@
 //! Reports VRRP groups whose advertisements cannot reach this director.
 
 use super::monitor::{Fact, Facts, Monitor, Readings};
-use crate::host::{local_names, peer_on_other_interface};
+use lvs_host::{local_names, peer_on_other_interface};
 use lvs_model::{Fault, VipGroup};
 use std::time::Duration;
 

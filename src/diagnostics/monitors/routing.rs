@@ -2,8 +2,8 @@
 //! come from the cluster's own networks, so they keep passing.
 
 use super::monitor::{Fact, Facts, Monitor, Reading, Readings};
-use crate::host::{ReversePath, local_names};
 use lvs_health::path_probe::address_towards;
+use lvs_host::{ReversePath, local_names};
 use lvs_model::{Code, Fault, Penalties, Penalty, Subject, VipName};
 use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 

@@ -9,8 +9,8 @@ mod services;
 
 use self::services::ServicesByAddress;
 use super::monitor::{Fact, Facts, Monitor, Reading, Readings};
-use crate::clients::{ClientWatch, ConnectionEntry, ConnectionSample, Members, TableHistory};
-use lvs_dataplane::kernel::{Counters, ServiceKey};
+use lvs_host::{ClientWatch, ConnectionEntry, ConnectionSample, Members, TableHistory};
+use lvs_kernel::{Counters, ServiceKey};
 use lvs_model::{
     Code, Fault, Protocol, ServerName, Service, ServiceName, Subject,
     state::{ClusterState, Target, Verdict, join_abbreviated},
@@ -182,11 +182,9 @@ fn stall(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        clients::fixture::Table,
-        vip_probe::fixture::{START, agent_config, healthy},
-    };
+    use lvs_host::fixture::Table;
     use lvs_model::Severity;
+    use lvs_probes::vip_probe::fixture::{START, agent_config, healthy};
 
     /// The warnings after these seconds, in the letters of [`Table::second`].
     fn warnings(seconds: &str) -> String {

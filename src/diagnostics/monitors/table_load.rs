@@ -1,7 +1,7 @@
 //! Reports an overloaded IPVS connection table and a nearly full conntrack table.
 
 use super::monitor::{Fact, Facts, IpvsLoad, Monitor, Reading, Readings};
-use lvs_dataplane::kernel::table_size::TableProblem;
+use lvs_kernel::table_size::TableProblem;
 use lvs_model::{Fault, Severity};
 use std::time::Duration;
 

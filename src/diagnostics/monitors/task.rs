@@ -20,7 +20,6 @@ use super::{
     thresholds::ThresholdMonitor,
     tracks::Tracks,
 };
-use crate::{board::ConditionBoard, host::HostFacts};
 use futures_util::{FutureExt, future::join_all};
 use lvs_base::{
     budget::CpuBudget,
@@ -28,9 +27,11 @@ use lvs_base::{
     tasks::{send_if_changed, with_cpu_time},
 };
 use lvs_cluster::gossip::ClusterView;
-use lvs_dataplane::reconcile::ReconcileReport;
+use lvs_config::AgentConfig;
 use lvs_health::TrackStates;
-use lvs_model::{Fault, Penalties, config::AgentConfig, state::ClusterState};
+use lvs_host::{ConditionBoard, HostFacts};
+use lvs_model::{Fault, Penalties, state::ClusterState};
+use lvs_reconcile::ReconcileReport;
 use std::{
     any::type_name,
     collections::BTreeMap,

@@ -4,11 +4,9 @@
 //! by chance, since it takes the place of any connection that has just ended.
 
 use super::monitor::{Fact, Facts, Monitor, Reading, Readings};
-use lvs_dataplane::{
-    kernel::{DestKey, ListedDest, ListedService, ServiceKey},
-    reconcile::{listed_services, service_keys},
-};
+use lvs_kernel::{DestKey, ListedDest, ListedService, ServiceKey};
 use lvs_model::{Code, Fault, Service, ServiceName, Subject};
+use lvs_reconcile::{listed_services, service_keys};
 use std::{collections::BTreeSet, time::Duration};
 
 fn service_full(service: &ServiceName) -> Fault {
@@ -98,7 +96,7 @@ pub(super) fn is_full(listed: &ListedDest, was_full: bool) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_dataplane::kernel::{Counters, Dest, Family, ServiceOptions};
+    use lvs_kernel::{Counters, Dest, Family, ServiceOptions};
     use lvs_model::{ForwardMethod, Protocol, Scheduler, Thresholds, Weight};
 
     /// Each server is its weight, its upper and lower threshold, and its connections.

@@ -2,10 +2,8 @@
 
 use super::monitor::{Fact, Facts, Monitor, Readings};
 use lvs_base::clock::BootInstant;
-use lvs_health::{TrackCaveat, TrackState, TrackStates, priority_delta_of};
-use lvs_model::{
-    Code, Fault, Subject, Track, TrackHealth, TrackKind, TrackName, TrackReport, VipName,
-};
+use lvs_health::{TrackCaveat, TrackState, TrackStates};
+use lvs_model::{Code, Fault, Subject, Track, TrackKind, TrackName, VipName};
 use std::{collections::BTreeMap, time::Duration};
 
 /// A VIP that a failing track has not moved within this time has no better director. It outlasts
@@ -81,31 +79,6 @@ fn problems(tracks: &[Track], states: &TrackStates) -> impl Iterator<Item = Trac
         TrackState::Fails { why, .. } => Some(TrackProblem::Fails(name.clone(), why.clone())),
         TrackState::Refused { why } => Some(TrackProblem::Refused(name.clone(), why.clone())),
     })
-}
-
-/// The state of every track, including those without a result.
-pub fn reports(tracks: &[Track], states: &TrackStates) -> BTreeMap<TrackName, TrackReport> {
-    let report = |track: &Track| {
-        let status = states.get(&track.name);
-        let found = status.map(|status| &status.state);
-        let state = match found {
-            None => TrackHealth::Pending,
-            Some(TrackState::Passes { .. }) => TrackHealth::Passing,
-            Some(TrackState::Fails { .. }) => TrackHealth::Failing,
-            Some(TrackState::Refused { .. }) => TrackHealth::Refused,
-        };
-        TrackReport {
-            state,
-            weight: track.signed_weight(),
-            priority_change: priority_delta_of([track].into_iter(), states),
-            selects_role: track.selects_role,
-            no_answer: status.is_some_and(|status| status.no_answer),
-            vips: track.vips.clone(),
-            unsteady: matches!(found, Some(TrackState::Passes { is_unsteady: true, .. })),
-            last_test: status.and_then(|status| status.last_test),
-        }
-    };
-    tracks.iter().map(|track| (track.name.clone(), report(track))).collect()
 }
 
 /// A group that this node holds although the track of a port fails, wherever else it fails. Other

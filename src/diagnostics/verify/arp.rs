@@ -1,9 +1,9 @@
 //! Compares the hosts that answer for a VIP with its holder.
 
-use crate::neighbours::owner;
 use lvs_api::verification::Finding;
 use lvs_cluster::{directors::Directors, gossip::ClusterView};
 use lvs_model::{Mac, NodeName, VipGroup, VipName, state::ClusterState};
+use lvs_probes::neighbours::owner;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,

@@ -3,7 +3,7 @@
 //! Each of them is harmless on many machines, so `verify` shows them only next to a failure.
 
 use lvs_api::verification::{Finding, Problem, Verification};
-use lvs_dataplane::kernel::io::Firewall;
+use lvs_kernel::io::Firewall;
 use lvs_model::{
     ForwardMethod, Listener, NodeName, RealServer, Service, ServiceName,
     state::{ClusterState, join_abbreviated},

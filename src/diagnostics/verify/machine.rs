@@ -3,14 +3,12 @@
 use lvs_api::verification::Finding;
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::{ClusterView, NodeView};
-use lvs_dataplane::{
-    kernel::io::{
-        address::{InstalledAddress, LOOPBACK},
-        has_neighbours,
-    },
-    reconcile::ReconcileReport,
+use lvs_kernel::io::{
+    address::{InstalledAddress, LOOPBACK},
+    has_neighbours,
 };
 use lvs_model::{NodeName, Severity, Topic, VipGroup, host_prefix, state::ClusterState};
+use lvs_reconcile::ReconcileReport;
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
 /// Drift is reported for this long after it was last seen.
@@ -146,11 +144,11 @@ fn on_network(me: &NodeName, found: &InstalledAddress) -> Option<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_dataplane::reconcile::Drift;
     use lvs_model::{
         Holding,
         state::fixture::{cluster, host, name},
     };
+    use lvs_reconcile::Drift;
 
     fn on(interface: &str, prefix: u8) -> InstalledAddress {
         InstalledAddress {

@@ -5,12 +5,13 @@ use super::{
     machine::{self, MachineState},
     paths,
 };
-use crate::neighbours::{address_on_link, remove_network_replies};
 use lvs_api::verification::{Examined, Finding};
 use lvs_base::clock::{BootClock, Clock};
 use lvs_cluster::gossip::ClusterView;
-use lvs_dataplane::{kernel::io::address::InstalledAddress, reconcile::ReconcileReport};
+use lvs_kernel::io::address::InstalledAddress;
 use lvs_model::{NodeName, VipGroup, state::ClusterState};
+use lvs_probes::neighbours::{address_on_link, remove_network_replies};
+use lvs_reconcile::ReconcileReport;
 use lvs_vip::guard::arp_probe::{self, Targets};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -2,9 +2,9 @@
 
 use lvs_api::verification::Finding;
 use lvs_cluster::gossip::ClusterView;
-use lvs_dataplane::reconcile::{OutReason, Presence, ReconcileReport};
 use lvs_health::path_probe::{ProbeDestination, describe_path, probe_destinations};
 use lvs_model::{ForwardMethod, NodeName, RETURN_PATH_SOURCE, state::ClusterState};
+use lvs_reconcile::{OutReason, Presence, ReconcileReport};
 use std::{collections::BTreeMap, net::IpAddr};
 
 /// Maximum servers probed across all services, so that the replies arrive within a second.
@@ -194,13 +194,12 @@ pub fn evaluate(me: &NodeName, path: &ForwardingPath, result: &PathResult) -> Op
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::vip_probe::fixture::{healthy, node};
-    use lvs_dataplane::reconcile::Class;
-    use lvs_dataplane::reconcile::Decision;
     use lvs_model::{
         Listener, Ports, Protocol, RealServer, ServiceName, Weight,
         state::fixture::{host, name, target},
     };
+    use lvs_probes::vip_probe::fixture::{healthy, node};
+    use lvs_reconcile::{Class, Decision};
 
     fn all_in<'a>(servers: impl IntoIterator<Item = &'a str>) -> ReconcileReport {
         let decision = |server| {

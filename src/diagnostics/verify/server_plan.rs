@@ -118,8 +118,8 @@ fn tests_of(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::vip_probe::fixture::healthy;
     use lvs_model::state::fixture::{name, server_of};
+    use lvs_probes::vip_probe::fixture::healthy;
 
     #[test]
     fn active_director_tests_the_port_that_clients_reach() {

@@ -3,7 +3,6 @@
 
 use lvs_api::{ProbeResult, ServerProbe};
 use lvs_cluster::gossip::ClusterView;
-use lvs_dataplane::reconcile::OutReason;
 use lvs_model::{
     RealServer, ServerName, Service, ServiceName,
     state::{ClusterState, Target, Verdict},
@@ -12,6 +11,7 @@ use lvs_model::{
         ballots, current_down_reason, decide, fingerprint_or_zero, observers_of_targets,
     },
 };
+use lvs_reconcile::OutReason;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -132,12 +132,12 @@ impl<'a> ServerEvidence<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::vip_probe::fixture::{healthy, node};
     use ProbeResult::{Failed, Passed, Pending, Unprobed};
     use lvs_model::{
         state::fixture::{http, name, service, target},
         verdict::{Cause, Observation},
     };
+    use lvs_probes::vip_probe::fixture::{healthy, node};
 
     /// A cluster in which all nodes have found r1 up.
     fn voted() -> (ClusterState, ClusterView) {

@@ -6,15 +6,15 @@ use super::{
     server_plan::{ServerTest, server_tests},
     server_states::ServerResults,
 };
-use crate::vip_probe::connect;
 use futures_util::{StreamExt, stream};
 use lvs_base::tasks::blocking;
 use lvs_cluster::gossip::ClusterView;
-use lvs_dataplane::kernel::Family;
+use lvs_kernel::Family;
 use lvs_model::{
     NodeName, ProbeSource, Protocol,
     state::{ClusterState, Target},
 };
+use lvs_probes::vip_probe::connect;
 use std::{collections::BTreeMap, io::ErrorKind, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
     net::UdpSocket,

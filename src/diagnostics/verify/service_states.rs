@@ -4,15 +4,15 @@ use super::{
     server_states::{ServerEvidence, ServerResults},
     touched::Touched,
 };
-use crate::vip_probe::{
-    Conclusion, ProbeMode, ProbedEndpoint, Unprobed, endpoints, healthy_servers,
-};
 use lvs_api::{ProbeResult, ServiceProbe, ServiceProbes};
 use lvs_cluster::gossip::ClusterView;
 use lvs_model::{
     Service, ServiceName, VipGroup,
     shared::Shared,
     state::{ClusterState, Target},
+};
+use lvs_probes::vip_probe::{
+    Conclusion, ProbeMode, ProbedEndpoint, Unprobed, endpoints, healthy_servers,
 };
 use std::{collections::BTreeMap, time::Duration};
 
@@ -119,8 +119,8 @@ fn evaluate(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::vip_probe::fixture::{healthy, node};
     use lvs_model::state::{Verdict, fixture::name};
+    use lvs_probes::vip_probe::fixture::{healthy, node};
 
     fn result(state: &ClusterState, view: &ClusterView, passed: &[bool]) -> ProbeResult {
         let of = |passed: &bool| {

@@ -1,13 +1,13 @@
 //! Evaluates services as clients see them: probes through their VIPs, and pools without a healthy
 //! server.
 
-use crate::vip_probe::{
-    Conclusion, Doubt, Outcome, Outcomes, ProbeMode, ProbedEndpoint, Rosters, Unprobed,
-    healthy_servers,
-};
 use lvs_api::verification::{Finding, Problem, Verification};
 use lvs_cluster::gossip::ClusterView;
 use lvs_model::{Layer, NodeName, state::ClusterState};
+use lvs_probes::vip_probe::{
+    Conclusion, Doubt, Outcome, Outcomes, ProbeMode, ProbedEndpoint, Rosters, Unprobed,
+    healthy_servers,
+};
 
 /// Maximum services named for each kind of result.
 const NAMED: usize = 100;
@@ -120,7 +120,6 @@ pub fn with_services(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::vip_probe::fixture::{failure, healthy};
     use lvs_model::{
         ProbeObstacle,
         state::{
@@ -128,6 +127,7 @@ mod tests {
             fixture::{host, name, service},
         },
     };
+    use lvs_probes::vip_probe::fixture::{failure, healthy};
 
     #[test]
     fn empty_pool_is_a_problem_even_if_unprobed() {

@@ -2,11 +2,9 @@
 
 use lvs_api::verification::Finding;
 use lvs_base::{errors::with_sources, tasks::blocking};
-use lvs_dataplane::{
-    kernel::io::Ipvs,
-    reconcile::{ReconcileReport, differences},
-};
+use lvs_kernel::io::Ipvs;
 use lvs_model::{NodeName, state::ClusterState};
+use lvs_reconcile::{ReconcileReport, differences};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{
     runtime::Handle,

@@ -1,11 +1,11 @@
 //! Finds the servers that `apply --verify` judges, and the time that their checks need. Pure.
 
-use crate::vip_probe::isolation_time;
-use lvs_dataplane::reconcile::takes_new;
 use lvs_model::{
     RealServer, Service,
     state::{ClusterState, RuleSet, Target},
 };
+use lvs_probes::vip_probe::isolation_time;
+use lvs_reconcile::takes_new;
 use std::{collections::BTreeMap, time::Duration};
 
 /// The longest time for which servers that pass are watched. A new or changed check runs at once,

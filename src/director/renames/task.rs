@@ -2,7 +2,8 @@
 
 use super::Renames;
 use lvs_base::tasks::send_if_changed;
-use lvs_model::{config::AgentConfig, state::ClusterState};
+use lvs_config::AgentConfig;
+use lvs_model::state::ClusterState;
 use std::sync::Arc;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;

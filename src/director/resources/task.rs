@@ -10,9 +10,10 @@ use lvs_base::{
     io::follow::for_each_item,
     tasks::send_if_changed,
 };
+use lvs_config::AgentConfig;
 use lvs_events::NotifyErrors;
 use lvs_health::ScriptRunner;
-use lvs_model::{Ownership, Resource, VipName, config::AgentConfig};
+use lvs_model::{Ownership, Resource, VipName};
 use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
 use tokio::{
     sync::watch,

@@ -3,8 +3,10 @@
 use super::*;
 use crate::tests::config;
 use lvs_cluster::fixture::Cluster;
-use lvs_diagnostics::track_reports;
-use lvs_health::testing::{TrackPoll, TrackResult, TrackRounds};
+use lvs_health::{
+    testing::{TrackPoll, TrackResult, TrackRounds},
+    track_reports,
+};
 use lvs_model::{
     VrrpInstance,
     state::fixture::{name, vip},

@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::{Alarms, Announcer, Notifier, PollRound, SendReport, alarms::tests::down};
+use lvs_config::AgentConfig;
 use lvs_model::{
     Severity,
-    config::AgentConfig,
     state::fixture::{cluster, name},
 };
 

@@ -4,7 +4,6 @@ use super::{
     in_path::{InPath, ServerInPath},
     schedule,
 };
-use lvs_dataplane::reconcile::VipsReady;
 use lvs_model::{
     Check, Listener, NodeName, Protocol, RealServer, Service, VipName, Weight,
     check::steps::Transport,
@@ -14,6 +13,7 @@ use lvs_model::{
         HealthState, ObserverReports, TargetObservers, check_address, single_check_fingerprint,
     },
 };
+use lvs_reconcile::VipsReady;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,

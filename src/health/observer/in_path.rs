@@ -2,7 +2,6 @@
 //! that its NAT responses return through the director.
 
 use crate::path_probe::{PathReply, ProbeDestination, describe_path, probe_destinations};
-use lvs_dataplane::reconcile::VipsReady;
 use lvs_model::{
     Check, ForwardMethod, NodeName, RealServer, Service, VipName,
     check::steps::Transport,
@@ -10,6 +9,7 @@ use lvs_model::{
     state::ClusterState,
     verdict::{Cause, Reason, check_address},
 };
+use lvs_reconcile::VipsReady;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},

@@ -5,7 +5,7 @@ use etherparse::{
     IpHeaders, NetSlice, PacketBuilder, PacketBuilderStep, SlicedPacket, TransportSlice,
     checksum::Sum16BitWords,
 };
-use lvs_dataplane::kernel::PATH_PROBE_PORT;
+use lvs_kernel::PATH_PROBE_PORT;
 use lvs_model::{Mac, Tunnel, TunnelChecksum};
 use std::{
     fmt,

@@ -15,7 +15,7 @@ use lvs_base::{
     repeats::LogThrottles,
     tasks::sleep_until_some,
 };
-use lvs_dataplane::kernel::io::{
+use lvs_kernel::io::{
     address::{AddressError, Addresses},
     is_own,
 };

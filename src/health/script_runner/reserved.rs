@@ -3,7 +3,8 @@
 //! Whoever may change the cluster file chooses a check's script and arguments. That right does
 //! not extend to a script that moves an address.
 
-use lvs_model::{EventReceiver, MoveReceiver, ScriptName, TrackKind, config::AgentConfig};
+use lvs_config::AgentConfig;
+use lvs_model::{EventReceiver, MoveReceiver, ScriptName, TrackKind};
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Default)]

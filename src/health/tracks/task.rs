@@ -10,7 +10,8 @@ use lvs_base::{
     clock::{BootClock, Clock},
     io::follow::for_each_item,
 };
-use lvs_model::{Track, config::AgentConfig};
+use lvs_config::AgentConfig;
+use lvs_model::Track;
 use std::{net::IpAddr, sync::Arc};
 use tokio::{
     sync::watch,

@@ -3,7 +3,7 @@
 use super::{options::CommandOptions, program};
 use clap::Parser;
 use lvs_base::{io::port_names::PortNames, text::characters::Suspect};
-use lvs_dataplane::kernel::{Dest, DestKey, Family, ServiceKey, ServiceOptions};
+use lvs_kernel::{Dest, DestKey, Family, ServiceKey, ServiceOptions};
 use lvs_model::{
     ConnectionSync, ForwardMethod, Persistence, PersistenceEngine, Protocol, Scheduler,
     SchedulerFlags, Thresholds, Tunnel, TunnelChecksum, Weight,
@@ -75,7 +75,7 @@ struct GlobalOptions {
     /// Either value is accepted, since every director runs both daemons.
     #[arg(long, value_parser = ["master", "backup"])]
     start_daemon: Option<String>,
-    #[arg(long, value_parser = lvs_model::config::value::interface)]
+    #[arg(long, value_parser = lvs_config::value::interface)]
     mcast_interface: Option<String>,
     /// 0, the default, matches any ID.
     #[arg(long, default_value_t = 0)]

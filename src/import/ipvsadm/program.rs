@@ -1,7 +1,7 @@
 //! Recognises the programs that a script runs, and extracts hints from those other than ipvsadm.
 
 use lvs_base::text::characters::Suspect;
-use lvs_model::config::value;
+use lvs_config::value;
 use std::net::IpAddr;
 
 /// Returns true if `word` runs `program`, by name, by path or through a variable of that name.

@@ -1,7 +1,7 @@
 //! Converts an IPVS table to a rule set that produces the same table on a director.
 
 use super::Imported;
-use lvs_dataplane::kernel::{DestKey, Family, Forward, IpvsService, ServiceKey};
+use lvs_kernel::{DestKey, Family, Forward, IpvsService, ServiceKey};
 use lvs_model::{
     ForwardMethod, Listener, Ports, RealServer, Scheduler, ServerName, Service, ServiceName,
     Thresholds, VipGroup, VipName, Weight, WhenDown, state::RuleSet,

@@ -1,7 +1,7 @@
 //! Applies ipvsadm's commands to a table.
 
 use super::line::{AddedRule, RemovedRules};
-use lvs_dataplane::kernel::{IpvsService, ServiceKey};
+use lvs_kernel::{IpvsService, ServiceKey};
 use std::collections::BTreeMap;
 
 /// The services of a file, with their destinations.

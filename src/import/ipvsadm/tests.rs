@@ -48,11 +48,11 @@ fn saved_table_round_trips() {
     assert_eq!((read.table.len(), dests.sum::<usize>()), (8, 9));
     let origin = ImportOptions { interface: None, vips: [].into(), group_size: 64 };
     let rules = rules(&read, &origin).unwrap();
-    let text = lvs_model::config::cluster::to_toml(&rules);
-    assert_eq!(lvs_model::config::cluster::parse("made", &text).as_ref(), Ok(&rules), "{text}");
+    let text = lvs_config::cluster::to_toml(&rules);
+    assert_eq!(lvs_config::cluster::parse("made", &text).as_ref(), Ok(&rules), "{text}");
     let mut rules = rules;
-    lvs_model::config::cluster::use_default_failure_policies(&mut rules);
-    let text = lvs_model::config::cluster::to_toml(&rules);
+    lvs_config::cluster::use_default_failure_policies(&mut rules);
+    let text = lvs_config::cluster::to_toml(&rules);
     insta::assert_snapshot!(text);
 }
 
@@ -83,8 +83,8 @@ fn loopback_destination_becomes_the_sorry_server() {
         let read = parse("t", &format!("-A -t 10.0.0.100:80 -s rr\n{dests}")).unwrap();
         let rules =
             rules(&read, &ImportOptions { interface: None, vips: [].into(), group_size: 64 })?;
-        let text = lvs_model::config::cluster::to_toml(&rules);
-        assert_eq!(lvs_model::config::cluster::parse("made", &text).as_ref(), Ok(&rules), "{text}");
+        let text = lvs_config::cluster::to_toml(&rules);
+        assert_eq!(lvs_config::cluster::parse("made", &text).as_ref(), Ok(&rules), "{text}");
         let service = rules.services.values().next().unwrap();
         let sorry = service.when_down.sorry_server.as_ref().unwrap();
         Ok::<_, Vec<String>>((
@@ -134,7 +134,7 @@ fn timeouts_and_daemons_become_ipvs_settings() {
     .unwrap();
     assert_eq!(read.skipped, Vec::<String>::new());
     let origin = ImportOptions { interface: None, vips: [].into(), group_size: 64 };
-    let text = lvs_model::config::cluster::to_toml(&rules(&read, &origin).unwrap());
+    let text = lvs_config::cluster::to_toml(&rules(&read, &origin).unwrap());
     for line in [
         "tcp_timeout = \"20m\"",
         "tcp_fin_timeout = \"2m\"",

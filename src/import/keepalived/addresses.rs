@@ -2,7 +2,8 @@
 
 use super::node::Node;
 use crate::plan::Address;
-use lvs_model::{config::value, host_prefix, is_link_scoped};
+use lvs_config::value;
+use lvs_model::{host_prefix, is_link_scoped};
 use std::net::IpAddr;
 
 /// A line of `virtual_ipaddress`.

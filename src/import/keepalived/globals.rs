@@ -10,7 +10,7 @@ use crate::{
     plan::{Group, mail_receiver},
     table::{OutputTable, OutputValue},
 };
-use lvs_model::config::MIN_ARP_LIMIT;
+use lvs_config::MIN_ARP_LIMIT;
 use std::{cell::RefCell, collections::BTreeSet, net::IpAddr, path::Path, time::Duration};
 
 /// The `router_id` of keepalived's sample file, which many users keep.

@@ -14,13 +14,8 @@ use crate::{
     plan::{ElectionDraft, Group, Hook, Vrrp},
     table::{OutputTable, OutputValue},
 };
-use lvs_model::{
-    Preemption,
-    config::{
-        cluster::MAX_VIPS,
-        value::{self, MAX_VRRP_ADDRESSES},
-    },
-};
+use lvs_config::{cluster::MAX_VIPS, value, value::MAX_VRRP_ADDRESSES};
+use lvs_model::Preemption;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,

@@ -5,7 +5,8 @@ use crate::{
     plan::{Address, Group, Track, Vrrp},
     table::OutputTable,
 };
-use lvs_model::{config::value, host_prefix, is_link_scoped};
+use lvs_config::value;
+use lvs_model::{host_prefix, is_link_scoped};
 use std::net::IpAddr;
 
 /// The kernel's metric for an IPv6 route without one. The default of `[[vip.route]]` is lower.

@@ -15,7 +15,7 @@ use crate::{
     ledger::{At, Ledger},
 };
 use lvs_base::text::characters::Suspect;
-use lvs_model::config::closest;
+use lvs_config::closest;
 
 /// Searching for similar keywords is slow, so only the first unknown ones get a hint.
 const MAX_HINTS: usize = 50;

@@ -7,7 +7,8 @@ use crate::{
     table::OutputTable,
 };
 use lvs_base::io::root_only::Writers;
-use lvs_model::{RunAs, config::AgentConfig};
+use lvs_config::AgentConfig;
+use lvs_model::RunAs;
 
 /// `agent_file` is the root table of the director's agent.toml.
 pub(super) fn about_director(host: &Host, agent_file: &OutputTable, ledger: &Ledger) {

@@ -3,7 +3,6 @@
 use super::*;
 use crate::{
     codec::{self, CodecError},
-    config::cluster,
     level::is_default,
 };
 use proptest::prelude::*;
@@ -113,32 +112,4 @@ fn an_optional_field_without_a_level_is_an_error() {
 #[test]
 fn every_addition_has_a_supported_level_above_the_first() {
     assert!(ADDITIONS.iter().all(|added| added.level > Level::FIRST && added.level.is_supported()));
-}
-
-#[test]
-fn new_keys_of_checks_need_level_3() {
-    for keys in [
-        "type = 'tcp', timeout = '5s'",
-        "type = 'tcp', retry = '3s'",
-        "type = 'tcp', proxy_protocol = 2",
-        "type = 'tcp', steps = [{ send = { file = 'a' } }]",
-        "type = 'tcp', tls = true, ca = '/a', verify_name = false",
-        "type = 'http', follow_redirects = true",
-        "type = 'http', headers = { cookie = { file = 'a' } }",
-        "type = 'http', method = 'PUT', send = { file = 'a' }",
-        "type = 'script', script = 'a', args = ['-p', { file = 'a' }]",
-    ] {
-        let vip = "vip = [{ name = 'v', interface = 'eth0', addresses = ['10.0.0.100'] }]";
-        let text = format!(
-            "{vip}\ndefaults = {{ drain_failed = '0s', fail_open = false }}\n\
-             service = [{{ name = 's', vip = 'v', port = 80, check = {{ {keys} }} }}]"
-        );
-        let rules = cluster::parse("c.toml", &text).unwrap();
-        assert_eq!(cluster::parse("c.toml", &cluster::to_toml(&rules)).unwrap(), rules);
-        assert_eq!(
-            [2, 3].map(|level| codec::encode_at(&rules, Level(level), 1 << 20).is_ok()),
-            [false, true],
-            "{keys}"
-        );
-    }
 }

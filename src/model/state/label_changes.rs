@@ -1,6 +1,9 @@
 //! The labels that a revision changed, and how to undo that.
 
-use super::{changed_keys::KeyChange, diff::Difference, warning::join_abbreviated};
+use super::{
+    difference::{Difference, KeyChange},
+    warning::join_abbreviated,
+};
 use crate::{LabelName, Labels, Level, NodeName, describe_labels};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

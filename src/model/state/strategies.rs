@@ -1,13 +1,13 @@
-//! Proptest strategies for rule sets.
+//! Proptest strategies for rule sets. The tests of `lvs-config` compile this file too.
 
-use super::{
-    RuleSet,
-    fixture::{check, host, http, name, script, server, service, web},
-};
-use crate::{
+use lvs_model::{
     Check, CheckKind, ConnectionSync, IpvsSettings, Listener, OnQuorumLoss, Ports, Preference,
     Protocol, RealServer, Rebalance, Scheduler, Service, VipGroup, VipRouting, VipRule,
     VrrpInstance, Weight,
+    state::{
+        RuleSet,
+        fixture::{check, host, http, name, script, server, service, web},
+    },
 };
 use proptest::prelude::*;
 use std::{

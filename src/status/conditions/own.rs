@@ -2,8 +2,8 @@
 
 use crate::StatusInput;
 use lvs_cluster::gossip::ClusterView;
-use lvs_dataplane::reconcile::ReconcileReport;
 use lvs_model::{Code, Fault, NodeName, Severity, Subject};
+use lvs_reconcile::ReconcileReport;
 
 /// The advice for a failure that the agent repeats by itself.
 pub const RETRIES: &str = "the agent retries; see `journalctl -u lvs-agent`";

@@ -3,11 +3,11 @@
 use crate::StatusInput;
 use lvs_api::status::VipStatus;
 use lvs_cluster::{directors::Unable, gossip::NodeView};
-use lvs_diagnostics::{Outcome, Outcomes, ProbeMode, Rosters};
 use lvs_model::{
     Code, Fault, IpPrefix, Lan, NodeName, Severity, Subject, TrackHealth, VipGroup, VipName,
     state::join_abbreviated,
 };
+use lvs_probes::{Outcome, Outcomes, ProbeMode, Rosters};
 use std::{collections::BTreeSet, net::IpAddr};
 
 /// A reachable director that is meant to hold a group.

@@ -1,16 +1,16 @@
 //! Problems of services and their servers, derived from the decisions on each pool.
 
-use crate::StatusInput;
-use crate::down_cause::{cause_first, down_cause};
-use lvs_cluster::gossip::NodeView;
-use lvs_dataplane::reconcile::{
-    Class, ClientGroup, Decision, OutReason, Pool, PoolEvidence, Presence,
+use crate::{
+    StatusInput,
+    down_cause::{cause_first, down_cause},
 };
+use lvs_cluster::gossip::NodeView;
 use lvs_model::{
     Code, Fault, NodeName, ServerName, Service, ServiceName, Subject,
     state::{ClusterState, FailureKind, Target, Verdict, join_abbreviated},
     verdict::{Ballot, HealthState, current_down_reason, fingerprint_or_zero, second_opinion},
 };
+use lvs_reconcile::{Class, ClientGroup, Decision, OutReason, Pool, PoolEvidence, Presence};
 use std::cmp::Reverse;
 
 /// Each kind of fault names at most this many services or servers, and counts the rest.

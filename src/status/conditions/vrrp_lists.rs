@@ -1,7 +1,7 @@
 //! Reports VRRP groups whose `priorities` or `peers` differ from their directors.
 
 use crate::StatusInput;
-use lvs_diagnostics::{ListMismatch, VrrpLists};
+use lvs_director::{ListMismatch, VrrpLists};
 use lvs_model::{Code, Fault, Severity, Subject};
 
 pub(super) fn faults(input: &StatusInput<'_>) -> Vec<Fault> {

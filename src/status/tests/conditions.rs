@@ -2,8 +2,8 @@
 
 use super::*;
 use lvs_api::status::{Health, Rating};
-use lvs_dataplane::reconcile::OutReason;
 use lvs_model::{Floor, NodeNetwork, Scope, Weight};
+use lvs_reconcile::OutReason;
 
 impl World {
     /// The warnings and critical conditions, as `severity code subject`.

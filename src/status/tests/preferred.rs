@@ -1,7 +1,7 @@
 //! Tests of the status of a group that is not on its preferred director.
 
 use super::*;
-use lvs_model::{Degraded, Fitness};
+use lvs_model::Degraded;
 
 /// `front` prefers d2, and d1 holds it.
 fn misplaced() -> World {

@@ -4,8 +4,8 @@ use super::*;
 use lvs_api::status::{
     LocalView, ObservationStatus, PoolCounts, Rotation, VerdictStatus, VoteStatus,
 };
-use lvs_dataplane::reconcile::OutReason;
 use lvs_model::{Floor, PoolQuorum, Weight, WhenDown};
+use lvs_reconcile::OutReason;
 
 #[test]
 fn votes_show_each_observers_result_and_age() {

@@ -4,7 +4,7 @@ use super::*;
 use crate::traffic::{TableResult, TableSample, active_directors, add_active};
 use lvs_api::status::Traffic;
 use lvs_base::clock::BootInstant;
-use lvs_dataplane::kernel::{
+use lvs_kernel::{
     Counters, Dest, DestKey, Family, ListedDest, ListedService, Listing, ServiceKey, ServiceOptions,
 };
 use lvs_model::{ConnectionSync, ForwardMethod, Protocol, Scheduler, Weight};

@@ -2,7 +2,7 @@
 
 use super::*;
 use lvs_api::status::sample;
-use lvs_dataplane::kernel::{Dest, Family, ListedDest, ListedService, ServiceOptions};
+use lvs_kernel::{Dest, Family, ListedDest, ListedService, ServiceOptions};
 use lvs_model::{
     ForwardMethod, Protocol, Scheduler, Weight,
     state::fixture::{cluster, host, name},

@@ -1,7 +1,7 @@
 //! Tests of the comparison between a configuration and the kernel.
 
 use super::*;
-use lvs_model::config::cluster;
+use lvs_config::cluster;
 
 const FILE: &str = r#"
 [[vip]]

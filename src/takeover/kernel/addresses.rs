@@ -1,6 +1,6 @@
 //! Gives VIPs the form in which keepalived adds them.
 
-use lvs_dataplane::kernel::io::{
+use lvs_kernel::io::{
     ALL_INTERFACES,
     address::{AddressError, Addresses},
     select_addresses,

@@ -1,6 +1,6 @@
 //! Observes VRRP advertisements on the wire, whichever program sends or receives them.
 
-use lvs_dataplane::kernel::{
+use lvs_kernel::{
     bpf::{
         HAS_VLAN_TAG, JUMP_IF_ABOVE, JUMP_IF_EQUAL, LOAD_BYTE, LOAD_HALF, PACKET_TYPE, PROTOCOL,
         RETURN,

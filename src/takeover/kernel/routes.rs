@@ -1,7 +1,7 @@
 //! Compares the agent's routes with keepalived's, and restores those that a swap loses.
 
 use super::KEEPALIVED_PROTOCOL;
-use lvs_dataplane::kernel::{
+use lvs_kernel::{
     Family,
     io::{
         address::{AddressError, Addresses, MARK},

@@ -1,6 +1,6 @@
 //! Saves the addresses that a takeover may remove, and adds them again for an undo.
 
-use lvs_dataplane::kernel::io::{
+use lvs_kernel::io::{
     ALL_INTERFACES,
     address::{AddressError, Addresses, InstalledAddress, host_address, interface_index},
     select_addresses,

@@ -5,7 +5,7 @@ use super::{
     KEEPALIVED_PROTOCOL,
     routes::{is_described_by, is_virtual},
 };
-use lvs_dataplane::kernel::{
+use lvs_kernel::{
     RoutingEntry,
     io::{
         address::{AddressError, Addresses, interface_index},

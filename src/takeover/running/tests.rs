@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::kernel::VrrpPacket;
+use lvs_config::cluster;
 use lvs_model::{
     TrackKind,
-    config::cluster,
     vrrp_router::{Advertisement, advertised, version},
 };
 use lvs_vip::vrrp::{checksum_form, destinations, encode};

@@ -50,7 +50,7 @@ pub const REPLACED_RAFT_LOG: &str = "raft.redb.replaced";
 /// This node's cluster and node ID.
 pub const IDENTITY: &str = "identity.json";
 /// This node's last registered address.
-pub const ADDRESS: &str = lvs_model::config::ADDRESS_FILE;
+pub const ADDRESS: &str = lvs_model::ADDRESS_FILE;
 /// Marks this machine as a clone of the node at the address in the file.
 pub const CLONE_MARKER: &str = "clone-of";
 const MEMBER_FILES: [&str; 6] =

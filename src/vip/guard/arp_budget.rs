@@ -2,7 +2,7 @@
 //! See "The ARP budget" in docs/internals/guard.md.
 
 use lvs_base::clock::BootInstant;
-use lvs_model::config::MIN_ARP_LIMIT;
+use lvs_config::MIN_ARP_LIMIT;
 use std::{
     collections::{BTreeMap, VecDeque},
     time::Duration,

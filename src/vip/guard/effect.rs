@@ -9,7 +9,7 @@ use crate::{
     vrrp::{ChecksumForm, Trailer},
 };
 use lvs_base::clock::BootInstant;
-use lvs_dataplane::kernel::{RoutingEntry, fence::Packets};
+use lvs_kernel::{RoutingEntry, fence::Packets};
 use lvs_model::{AddressOptions, NodeId, VipName, vrrp_router::Advertisement};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -2,7 +2,7 @@
 
 use super::io::{lock::LockError, runner::RunnerStartError};
 use lvs_base::io::privilege::PrivilegeError;
-use lvs_dataplane::kernel::io::address::AddressError;
+use lvs_kernel::io::address::AddressError;
 use lvs_transport::{files::FileError, node_key::BadKey};
 use std::{net::SocketAddr, path::PathBuf};
 

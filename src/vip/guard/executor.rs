@@ -30,7 +30,7 @@ use lvs_base::{
     clock::{BootClock, BootInstant, Clock},
     errors::with_sources,
 };
-use lvs_dataplane::kernel::{
+use lvs_kernel::{
     fence::Packets,
     io::{
         address::{AddressError, Addresses},

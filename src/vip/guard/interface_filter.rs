@@ -2,7 +2,7 @@
 //! its memory is locked. No I/O.
 
 use super::{placement::VirtualLink, protocol::GroupSpec};
-use lvs_dataplane::kernel::io::{changes::NetworkChange, parent_index};
+use lvs_kernel::io::{changes::NetworkChange, parent_index};
 use lvs_model::{Mac, is_link_scoped, is_same_network};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -194,7 +194,7 @@ impl InterfaceFilter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_dataplane::kernel::io::changes::LinkState;
+    use lvs_kernel::io::changes::LinkState;
 
     const VIP: [u8; 4] = [192, 0, 2, 10];
 

@@ -9,7 +9,7 @@ use super::{
     unexpected_addresses::{UnexpectedAddress, UnexpectedAddresses},
 };
 use lvs_base::clock::BootInstant;
-use lvs_dataplane::kernel::{
+use lvs_kernel::{
     ForeignVip,
     io::{
         address::LOOPBACK,

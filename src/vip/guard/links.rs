@@ -1,7 +1,7 @@
 //! Tracks which interfaces can carry a VIP.
 
 use lvs_base::clock::BootInstant;
-use lvs_dataplane::kernel::io::changes::LinkState;
+use lvs_kernel::io::changes::LinkState;
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,

@@ -1,7 +1,7 @@
 //! Startup options of the guard.
 
 use super::io::{runner::RunnerCommand, worker::WorkerCommand};
-use lvs_model::config::VrrpDelays;
+use lvs_config::VrrpDelays;
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 /// Startup options of the guard. The node's identity comes later, from the worker.

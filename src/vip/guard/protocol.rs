@@ -1,7 +1,7 @@
 //! Messages between guard and worker: one length-prefixed bincode frame each, over a socket pair.
 
 use super::{placement::Placement, problem::GuardProblem};
-use lvs_dataplane::kernel::fence::Packets;
+use lvs_kernel::fence::Packets;
 use lvs_model::{
     Fitness, HoldBlockers, LeaseMembership, Mac, NodeId, Ownership, PublicKey, TimingProfile,
     VipGroup, VipName, VrrpPriority, state::security::KeyRing,

@@ -2,7 +2,7 @@
 
 use crate::access::Login;
 use lvs_base::{errors::with_sources, io::plain_file};
-use lvs_model::config::agent::{HttpConfig, HttpLogin};
+use lvs_config::agent::{HttpConfig, HttpLogin};
 use lvs_transport::files::WebCertificate;
 use std::{fs, io::Read, os::unix::fs::MetadataExt, sync::Arc};
 

@@ -11,7 +11,8 @@ use hyper::{server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use lvs_api::{ConnectionLimit, Pace};
 use lvs_base::tasks::send_if_changed;
-use lvs_model::{NodeName, config::agent::HttpConfig};
+use lvs_config::agent::HttpConfig;
+use lvs_model::NodeName;
 use std::{convert::Infallible, io, net::IpAddr, sync::Arc, thread, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncWrite},

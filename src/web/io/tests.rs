@@ -18,11 +18,9 @@ use lvs_base::{
         test_clock::{self, StoppedClock},
     },
 };
+use lvs_config::agent::{HttpConfig, HttpLogin};
 use lvs_events::EventHistory;
-use lvs_model::{
-    config::agent::{HttpConfig, HttpLogin},
-    state::fixture::name,
-};
+use lvs_model::state::fixture::name;
 use std::{fs, io, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

@@ -1,6 +1,6 @@
 //! The note with which `plan` and `apply` show the conntrack limit to new users of source NAT.
 
-use lvs_dataplane::kernel::io::table_size::conntrack;
+use lvs_kernel::io::table_size::conntrack;
 use lvs_model::{
     ForwardMethod, Service,
     state::{RuleSet, join_abbreviated},

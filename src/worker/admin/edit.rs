@@ -9,14 +9,14 @@ use crate::lifecycle::member::Member;
 use lvs_api::{AdminError, ApplyOutcome, ApplyResponse, Change, TrafficEffect};
 use lvs_base::tasks::blocking;
 use lvs_cluster::gossip::ClusterView;
+use lvs_config::{
+    cluster::{Item, SingleEdit},
+    diff, pitfalls,
+};
 use lvs_model::{
     Service,
-    config::{
-        cluster::{Item, SingleEdit},
-        pitfalls,
-    },
     shared::Shared,
-    state::{ClusterState, RuleSet, Warning, diff},
+    state::{ClusterState, RuleSet, Warning},
 };
 use lvs_status::warnings;
 

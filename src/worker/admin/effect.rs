@@ -4,7 +4,7 @@ use super::{live_tables::live_tables, traffic_effect};
 use crate::lifecycle::member::Member;
 use lvs_api::TrafficEffect;
 use lvs_base::tasks::blocking;
-use lvs_dataplane::kernel::{Connection, Listing, WantedConnections};
+use lvs_kernel::{Connection, Listing, WantedConnections};
 use lvs_model::{NodeName, state::ClusterState};
 use lvs_queries::{MachineQuery, MachineResponse};
 use lvs_status::removed;

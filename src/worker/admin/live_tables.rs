@@ -4,8 +4,9 @@
 //! not see those connections close, so a drain must not wait for them.
 
 use lvs_cluster::gossip::ClusterView;
-use lvs_dataplane::{kernel::Listing, reconcile::clear_connections};
+use lvs_kernel::Listing;
 use lvs_model::{NodeName, VipName, state::ClusterState};
+use lvs_reconcile::clear_connections;
 
 /// Keeps only the holder's counts for each group. A group whose holder is not among these directors,
 /// such as an anycast group, keeps them all.

@@ -7,12 +7,12 @@ use lvs_api::{
     MaintenanceStatus, TrafficGuard,
 };
 use lvs_base::clock::{BootClock, Clock};
-use lvs_dataplane::reconcile::connections;
 use lvs_model::{
     Claim, MaintenanceChange, NodeName, ServerSelector, ServiceName,
     state::{ClusterState, Command, CommandRefusal, Target, join_abbreviated},
 };
 use lvs_queries::{MachineQuery, MachineResponse};
+use lvs_reconcile::connections;
 use lvs_status::consequences;
 use std::collections::BTreeSet;
 

@@ -8,8 +8,8 @@ use lvs_base::{
     clock::{BootClock, Clock},
     tasks::blocking,
 };
-use lvs_dataplane::kernel::{Listing, io::Ipvs};
 use lvs_events::EventHistory;
+use lvs_kernel::{Listing, io::Ipvs};
 use lvs_model::{NodeName, Role};
 use lvs_status::{TableResult, TrafficTotals, add_share, add_table};
 use lvs_web::{CheckTimes, NodeReadings, Scrape, TableLoad, WebSource};

@@ -1,8 +1,9 @@
 //! Finds the tables of agent.toml that a renamed VIP group leaves behind. The cluster cannot change
 //! that file, and knows only this node's.
 
+use lvs_config::AgentConfig;
 use lvs_director::renamed_to;
-use lvs_model::{HookSubject, VipGroup, VipName, config::AgentConfig, state::RuleSet};
+use lvs_model::{HookSubject, VipGroup, VipName, state::RuleSet};
 use std::fmt;
 
 const RESOURCE: &str = "[[resource]]";

@@ -12,9 +12,9 @@ use lvs_base::{
     errors::with_sources,
 };
 use lvs_cluster::members::{RemovalCheck, key_inventory, rotation_task};
+use lvs_config::AgentConfig;
 use lvs_model::{
     Fingerprint, IdentityName, NodeName, Role, Roles, TokenId,
-    config::AgentConfig,
     state::{
         ClusterState, Command, SecurityChange,
         rotation::{RotationStage, distributed_authority},

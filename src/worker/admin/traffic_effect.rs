@@ -1,14 +1,12 @@
 //! Describes the traffic of the parts that a change removes. Pure.
 
 use lvs_api::{Removal, RemovalKind, TrafficEffect};
-use lvs_dataplane::{
-    kernel::{Connection, ServiceKey, WantedConnections},
-    reconcile::{Removed, RemovedPart},
-};
+use lvs_kernel::{Connection, ServiceKey, WantedConnections};
 use lvs_model::{
     VipName,
     state::{ClusterState, RuleSet},
 };
+use lvs_reconcile::{Removed, RemovedPart};
 use std::{
     collections::BTreeSet,
     net::{IpAddr, SocketAddr},

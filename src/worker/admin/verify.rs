@@ -9,8 +9,9 @@ use lvs_api::{
 };
 use lvs_base::tasks::blocking;
 use lvs_cluster::directors::Directors;
-use lvs_diagnostics::{Candidates, active_directors, add_causes, service_states, with_services};
+use lvs_diagnostics::{active_directors, add_causes, service_states, with_services};
 use lvs_model::{Code, Condition, NodeName, Scope, ServiceName, Severity, state::Warning};
+use lvs_probes::Candidates;
 use lvs_queries::{MachineQuery, MachineResponse};
 use lvs_status::warnings;
 use std::{collections::BTreeSet, sync::Arc};

@@ -10,8 +10,7 @@ use lvs_base::{
     clock::{BootClock, BootInstant, BothClocks, Clock},
     tasks::{blocking, send_if_changed},
 };
-use lvs_cluster::{gossip::ClusterView, raft::RaftView};
-use lvs_diagnostics::Replica;
+use lvs_cluster::{gossip::ClusterView, raft::RaftView, replica::Replica};
 use lvs_health::{Abstention, AbstentionInputs, HealthInputs};
 use lvs_model::{
     NodeName,

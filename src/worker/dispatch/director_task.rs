@@ -14,12 +14,8 @@ use lvs_base::{
     io::write_behind,
     tasks::{blocking, send_if_changed},
 };
-use lvs_cluster::{gossip::ClusterView, raft::RaftView};
-use lvs_dataplane::{
-    kernel::io::Restriction,
-    reconcile::{ReconcileInputs, ReconcileReport, VipsReady},
-};
-use lvs_diagnostics::{ConditionBoard, HostFacts, Replica, local_names};
+use lvs_cluster::{gossip::ClusterView, raft::RaftView, replica::Replica};
+use lvs_config::AgentConfig;
 use lvs_director::{
     NewAddresses, Policy, PolicyDecisions, PolicyInputs, Primaries, RoleInputs, SyncProgress,
     UnitStates, allow_for_omitted, group_specs, hold_blockers, in_maintenance, not_ready_reason,
@@ -27,16 +23,18 @@ use lvs_director::{
 };
 use lvs_events::VrrpPriorities;
 use lvs_health::TrackStates;
+use lvs_host::{ConditionBoard, HostFacts, local_names};
+use lvs_kernel::io::Restriction;
 use lvs_model::{
     DegradedGroups, HoldBlockers, Holding, NodeName, Ownership, Penalties, Role, Roles, Service,
     TimingProfile, VipName, VipProbeReport,
-    config::AgentConfig,
     primary::RoleRecords,
     state::{ClusterState, Target, join_abbreviated},
     verdict::{
         DynamicWeights, LocalVerdicts, Observation, ObserverPool, ObserverReports, local_verdicts,
     },
 };
+use lvs_reconcile::{ReconcileInputs, ReconcileReport, VipsReady};
 use lvs_vip::guard::{GuardGone, GuardHandle, TakeoverStage, protocol::GroupSpec};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -3,14 +3,16 @@
 use super::{checks_task::CheckResults, director_task::VipReport, wait::debounced};
 use lvs_anycast::BgpReport;
 use lvs_base::tasks::send_if_changed;
-use lvs_cluster::gossip::{KeyInventory, NodeInfo, NodeState};
-use lvs_diagnostics::{HostFacts, LocalConditions, Replica, track_reports};
+use lvs_cluster::{
+    gossip::{KeyInventory, NodeInfo, NodeState},
+    replica::Replica,
+};
+use lvs_config::AgentConfig;
 use lvs_director::UnitStates;
 use lvs_events::ClaimTimes;
-use lvs_health::{SelfReports, TrackStates};
-use lvs_model::{
-    NeighbourReport, NodeNetwork, VipName, VipProbeReport, config::AgentConfig, state::ClusterState,
-};
+use lvs_health::{SelfReports, TrackStates, track_reports};
+use lvs_host::{HostFacts, LocalConditions};
+use lvs_model::{NeighbourReport, NodeNetwork, VipName, VipProbeReport, state::ClusterState};
 use std::{collections::BTreeSet, sync::Arc};
 use tokio::sync::watch::{self, error::RecvError};
 use tokio_util::sync::CancellationToken;

@@ -10,9 +10,9 @@ use lvs_cluster::{
     members::gossip_seeds,
     raft::RaftView,
 };
+use lvs_config::AgentConfig;
 use lvs_model::{
     NodeId, NodeName,
-    config::AgentConfig,
     state::{ClusterState, security::PeerKeys},
 };
 use lvs_vip::guard::{GuardGone, GuardHandle};

@@ -1,11 +1,11 @@
 //! Pure functions that derive the tasks' inputs from the replicated state and the gossip view.
 
 use lvs_cluster::gossip::{ClusterView, GossipPeers, KEYS_PER_SERVER};
-use lvs_dataplane::reconcile::{DirectorLink, VipsReady};
 use lvs_model::{
     NodeId, NodeName, PublicKey, Role, Roles, VipName, guard_addr,
     state::{ClusterState, security::PeerKeys},
 };
+use lvs_reconcile::{DirectorLink, VipsReady};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,

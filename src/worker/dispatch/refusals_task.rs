@@ -2,12 +2,10 @@
 
 use lvs_base::{errors::with_sources, tasks::blocking};
 use lvs_cluster::gossip::ClusterView;
-use lvs_dataplane::{
-    kernel::io::{REFUSAL_RENEWAL_INTERVAL, RefusalTables, Refusals},
-    reconcile::{ReconcileInputs, withheld_refusals},
-};
+use lvs_config::AgentConfig;
 use lvs_health::path_probe::SOURCE_PORT;
-use lvs_model::config::AgentConfig;
+use lvs_kernel::io::{REFUSAL_RENEWAL_INTERVAL, RefusalTables, Refusals};
+use lvs_reconcile::{ReconcileInputs, withheld_refusals};
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;

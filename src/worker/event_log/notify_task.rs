@@ -10,6 +10,7 @@ use lvs_base::{
     tasks::{Tasks, blocking, send_if_changed},
 };
 use lvs_cluster::{gossip::ClusterView, raft::RaftNode};
+use lvs_config::AgentConfig;
 use lvs_events::{
     AlarmLedger, Announcer, EventQuery, EventQuota, Notifier, Poll, PollRound, Poller,
     ProgressByReceiver, Responders, SendReport,
@@ -21,8 +22,7 @@ use lvs_events::{
 };
 use lvs_health::ScriptRunner;
 use lvs_model::{
-    Code, Condition, Event, EventKind, Fault, NodeName, NotifyTarget, Subject, config::AgentConfig,
-    public_key,
+    Code, Condition, Event, EventKind, Fault, NodeName, NotifyTarget, Subject, public_key,
 };
 use lvs_queries::Machine;
 use serde::{Serialize, de::DeserializeOwned};

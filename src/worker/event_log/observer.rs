@@ -3,8 +3,8 @@
 
 use lvs_base::{clock::BootInstant, repeats::LogThrottles};
 use lvs_cluster::gossip::{ClusterView, NodeView};
-use lvs_dataplane::reconcile::{Drift, ReconcileReport};
 use lvs_model::{Event, EventKind, HoldBlockers, NodeName, Ownership, VipName, state::Target};
+use lvs_reconcile::{Drift, ReconcileReport};
 use std::{collections::BTreeMap, time::Duration};
 
 /// A director's local decision becomes an event only after this long. Directors see every server

@@ -2,13 +2,13 @@
 
 use lvs_base::debounce::debounce_interval;
 use lvs_cluster::raft::RaftView;
-use lvs_dataplane::reconcile::{Decision, Decisions, OutReason, Presence, ReconcileReport};
+use lvs_config::AgentConfig;
 use lvs_events::PoolStates;
 use lvs_model::{
     HookSubject, MoveReceiver, PoolQuorum, Service,
-    config::AgentConfig,
     state::{ClusterState, Verdict},
 };
+use lvs_reconcile::{Decision, Decisions, OutReason, Presence, ReconcileReport};
 use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::watch,
@@ -136,8 +136,8 @@ fn has_quorum(service: &Service, weight: u64, was_up: Option<bool>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_dataplane::reconcile::Class;
     use lvs_model::{Weight, state::fixture::cluster};
+    use lvs_reconcile::Class;
 
     #[test]
     fn service_is_down_only_once_every_server_is_known() {

@@ -6,9 +6,9 @@ use super::{
 };
 use lvs_base::clock::{BootClock, Clock, unix_ms};
 use lvs_cluster::{gossip::ClusterView, raft::RaftView};
-use lvs_dataplane::reconcile::ReconcileReport;
 use lvs_events::EventLog;
 use lvs_model::{Event, HoldBlockers, NodeId, NodeName, Ownership, state::ClusterState};
+use lvs_reconcile::ReconcileReport;
 use lvs_vip::guard::protocol::AddressDrift;
 use std::sync::Arc;
 use tokio::{

@@ -1,9 +1,9 @@
 //! Finds the active director and the probe result behind a condition. Pure.
 
 use lvs_cluster::{directors::Directors, gossip::ClusterView};
-use lvs_diagnostics::{Outcome, Outcomes, ProbeMode, Rosters};
 use lvs_events::{CarryOver, ProbeEvidence, Vantage};
 use lvs_model::{Code, Condition, Scope, ServiceName, VipName, state::ClusterState};
+use lvs_probes::{Outcome, Outcomes, ProbeMode, Rosters};
 use std::{cell::LazyCell, time::Duration};
 
 /// Adds the conditions that a failover hides.

@@ -6,7 +6,7 @@ use lvs_base::{
     tasks::blocking,
 };
 use lvs_cluster::raft::RaftNode;
-use lvs_diagnostics::ConditionBoard;
+use lvs_host::ConditionBoard;
 use lvs_model::{Fault, state::Command};
 use std::time::Duration;
 use tokio::time::sleep;

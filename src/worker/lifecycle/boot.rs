@@ -1,7 +1,7 @@
 //! The step that runs at boot, before the agent and the network services.
 
-use lvs_dataplane::reconcile::{BootError, add_recorded_vips};
-use lvs_model::config::AgentConfig;
+use lvs_config::AgentConfig;
+use lvs_reconcile::{BootError, add_recorded_vips};
 use lvs_transport::files;
 
 /// Puts the VIPs that this node last served on `lo`, unless it has left its cluster since.

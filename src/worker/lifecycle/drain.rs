@@ -1,15 +1,13 @@
 //! Waits for the connections to this node's drained servers to end.
 
 use lvs_cluster::{gossip::ClusterView, raft::RaftNode};
-use lvs_dataplane::{
-    kernel::Listing,
-    reconcile::{listed_dest, listed_services},
-};
+use lvs_kernel::Listing;
 use lvs_model::{
     NodeName,
     state::{ClusterState, Target},
 };
 use lvs_queries::{Machine, MachineQuery, MachineResponse};
+use lvs_reconcile::{listed_dest, listed_services};
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, time::sleep};
 

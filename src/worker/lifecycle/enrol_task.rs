@@ -6,7 +6,7 @@ use lvs_cluster::members::{
     self, ClusterMember, JoinError, JoinRefusal, MemberStartError, NodeIdentity, Past,
     enrol::{Entrance, REFUSED_PAUSE, Remedy, find_entrance},
 };
-use lvs_model::config::{AgentConfig, cluster};
+use lvs_config::{AgentConfig, cluster};
 use lvs_transport::{files, token::JoinToken};
 use std::{collections::BTreeSet, future::pending, net::SocketAddr, path::PathBuf, time::Duration};
 use tokio::time::sleep;

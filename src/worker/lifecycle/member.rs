@@ -24,24 +24,23 @@ use lvs_cluster::{
     gossip::{BuildInfo, ClusterView, KeyInventory, LossCounters, NodeInfo},
     members::{ClusterMember, MemberSettings, NodeIdentity, refuse_clone, renewal_task},
     raft::{Committed, RaftNode, RaftView},
+    replica::Replica,
 };
-use lvs_dataplane::{
-    kernel::io::{self as kernel, Linux},
-    reconcile::{Owned, ReconcileReport},
-};
-use lvs_diagnostics::{ConditionBoard, HostFacts, HostWatch, Replica};
+use lvs_config::AgentConfig;
 use lvs_director::interface_problems;
 use lvs_events::{EventHistory, NotifyErrors};
 use lvs_handover::{Handovers, MoveVip, Mover, VipMoved};
 use lvs_health::{ProbeStats, ScriptRunner};
+use lvs_host::{ConditionBoard, HostFacts, HostWatch};
+use lvs_kernel::{io as kernel, io::Linux};
 use lvs_model::{
     Condition, NodeId, NodeName, Role, ServiceName, TimingProfile,
-    config::AgentConfig,
     primary::RoleRecords,
     state::{ClusterState, Command, Target},
     verdict::Observation,
 };
 use lvs_queries::{Machine, MachineQuery, MachineResponse, ZeroCounters};
+use lvs_reconcile::{Owned, ReconcileReport};
 use lvs_status::{Lasted, StartTimes, StatusInput, TableResult};
 use lvs_transport::files;
 use lvs_vip::guard::{GuardChannel, GuardProblem};

@@ -5,7 +5,7 @@ use lvs_cluster::{
     members::{CloneError, MemberStartError},
     raft::{RaftFault, StoreError},
 };
-use lvs_dataplane::kernel::{DataPlaneError, io::address::AddressError};
+use lvs_kernel::{DataPlaneError, io::address::AddressError};
 use lvs_model::NodeName;
 use lvs_transport::files;
 use lvs_vip::guard::GuardGone;

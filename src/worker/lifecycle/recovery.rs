@@ -11,7 +11,8 @@ use lvs_cluster::{
     members::{Backup, NodeIdentity, RecoverError, Recovery, RecoveryReport},
     raft::RaftNode,
 };
-use lvs_model::{NodeName, config::AgentConfig};
+use lvs_config::AgentConfig;
+use lvs_model::NodeName;
 use lvs_transport::files;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;

@@ -2,7 +2,7 @@
 
 use super::member_error::MemberError;
 use lvs_base::{errors::with_sources, io::follow::restart_on_change, tasks::Tasks};
-use lvs_model::config::AgentConfig;
+use lvs_config::AgentConfig;
 use lvs_transport::tls::Credentials;
 use std::sync::Arc;
 use tokio::{net::TcpListener, sync::watch};

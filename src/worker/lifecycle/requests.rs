@@ -20,7 +20,8 @@ use lvs_cluster::{
     },
     raft::RaftNode,
 };
-use lvs_model::{Level, config::AgentConfig, state::security::Token};
+use lvs_config::AgentConfig;
+use lvs_model::{Level, state::security::Token};
 use lvs_transport::token::JoinToken;
 use std::{net::SocketAddr, time::Duration};
 use tokio::{

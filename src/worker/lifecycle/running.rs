@@ -22,12 +22,13 @@ use lvs_cluster::{
     members::{ClusterMember, NodeIdentity, Past, RemovalCheck, enrol::Remedy},
     raft::{Discarded, Replacement},
 };
-use lvs_dataplane::reconcile::ReconcileReport;
+use lvs_config::AgentConfig;
 use lvs_director::{Resources, last_director_warning, traffic_remains};
 use lvs_handover::Handovers;
 use lvs_health::{SelfReports, drain_reports};
-use lvs_model::{NodeRecord, config::AgentConfig};
+use lvs_model::NodeRecord;
 use lvs_queries::Machine;
+use lvs_reconcile::ReconcileReport;
 use lvs_transport::{files, token::JoinToken};
 use lvs_vip::guard::GuardHandle;
 use std::{net::SocketAddr, sync::Arc, time::Duration};

@@ -31,13 +31,14 @@ use self::{
 use super::running::Running;
 use crate::dispatch::observers_io::SharedObservers;
 use lvs_anycast::BgpControl;
-use lvs_cluster::gossip::LossCounters;
-use lvs_dataplane::{kernel::io::Linux, reconcile::Owned};
-use lvs_diagnostics::{HostFacts, HostWatch, Replica};
+use lvs_cluster::{gossip::LossCounters, replica::Replica};
 use lvs_events::NotifyErrors;
 use lvs_handover::Mover;
 use lvs_health::ProbeStats;
+use lvs_host::{HostFacts, HostWatch};
+use lvs_kernel::io::Linux;
 use lvs_model::{Condition, primary::RoleRecords, state::Target, verdict::Observation};
+use lvs_reconcile::Owned;
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::sync::watch;
 

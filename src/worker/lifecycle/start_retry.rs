@@ -12,7 +12,7 @@ use lvs_cluster::{
     members::{IdentityError, MemberStartError},
     raft::{RaftStartError, StoreError},
 };
-use lvs_model::config::AgentConfig;
+use lvs_config::AgentConfig;
 use lvs_transport::files::FileError;
 use lvs_vip::guard::{GuardChannel, GuardGone};
 use std::{net::IpAddr, sync::Arc, time::Duration};

@@ -2,7 +2,7 @@
 //! the number of clients that poll the status.
 
 use lvs_base::clock::{BootClock, BootInstant, Clock};
-use lvs_dataplane::kernel::Listing;
+use lvs_kernel::Listing;
 use lvs_model::NodeName;
 use lvs_status::{TableResult, TableSample};
 use std::{

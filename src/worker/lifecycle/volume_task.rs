@@ -3,7 +3,7 @@
 
 use lvs_base::{io::write_behind, tasks::blocking};
 use lvs_cluster::members::{NodeIdentity, enrol::is_partner_member};
-use lvs_model::config::AgentConfig;
+use lvs_config::AgentConfig;
 use lvs_transport::files;
 use std::{
     fs,

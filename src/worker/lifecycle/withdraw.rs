@@ -2,8 +2,8 @@
 
 use lvs_api::{AdminError, WithdrawResponse};
 use lvs_base::errors::with_sources;
-use lvs_dataplane::reconcile;
-use lvs_model::config::AgentConfig;
+
+use lvs_config::AgentConfig;
 use lvs_vip::guard::GuardHandle;
 use tokio::sync::watch;
 

@@ -15,13 +15,10 @@ use lvs_api::{
     RulesAdmin, TrafficGuard, describe,
 };
 use lvs_base::tasks::blocking;
+use lvs_config::{Budget, Files, cluster, diff, undone_edits};
 use lvs_model::{
-    config::{Budget, Files, cluster},
     short_digest,
-    state::{
-        ChangeNote, ChangeSource, ClusterState, CommandRefusal, RuleSet, diff, join_abbreviated,
-        undone_edits,
-    },
+    state::{ChangeNote, ChangeSource, ClusterState, CommandRefusal, RuleSet, join_abbreviated},
 };
 use std::{
     path::{Path, PathBuf},

@@ -2,11 +2,12 @@
 //!
 //! Neither traffic nor health counts, so a start after a power cut decides as a reload does.
 
-use lvs_dataplane::{kernel::ServiceKey, reconcile::service_keys};
+use lvs_kernel::ServiceKey;
 use lvs_model::{
     Role, Service, VipGroup,
     state::{ClusterState, RuleSet, Warning, join_abbreviated},
 };
+use lvs_reconcile::service_keys;
 use std::{collections::BTreeSet, net::IpAddr};
 
 /// True if `warning` about `wanted` means that an address loses its last director, or that a

@@ -4,10 +4,9 @@
 //! director that has a `cluster_file` has been heard with the same one. It never undoes a change by
 //! command or a rollback. A reload applies an edited file or fails, and leaves an unedited one.
 
+use lvs_config::cluster;
 use lvs_model::{
-    NodeName,
-    config::cluster,
-    short_digest,
+    NodeName, short_digest,
     state::{
         ChangeSource, ClusterState, FileRecord, FileVersion, Revision, RevisionStanding, RuleSet,
     },

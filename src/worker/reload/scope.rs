@@ -1,6 +1,6 @@
 //! Finds the edits of agent.toml that need a restart.
 
-use lvs_model::config::AgentConfig;
+use lvs_config::AgentConfig;
 
 /// The facts about the running agent that limit a reload.
 #[derive(Clone, Copy)]

@@ -12,11 +12,11 @@ use lvs_base::{
     tasks::{Tasks, blocking, send_if_changed},
 };
 use lvs_cluster::members::renewal_task;
+use lvs_config::{AgentConfig, LoadError};
 use lvs_health::{
     ScriptRunner, restrict_check_files,
     script_runner::{check_commands, check_new_track_scripts},
 };
-use lvs_model::config::{AgentConfig, LoadError};
 use lvs_transport::files;
 use lvs_vip::guard::{GuardHandle, runner::activate_root};
 use std::{

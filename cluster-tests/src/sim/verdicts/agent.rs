@@ -6,12 +6,12 @@ use super::{
     gossip::{GossipView, Message, Observations, Report},
 };
 use lvs_base::clock::{BootInstant, BothClocks};
-use lvs_dataplane::kernel::KernelState;
 use lvs_health::{
     Abstention, AbstentionInputs, Alarm, Assignment, Assignments, ProbeOutcome, ProbeResult,
     assignments, peer_alarms,
     testing::{Observer, ObserverEffect, ObserverEvent},
 };
+use lvs_kernel::KernelState;
 use lvs_model::{
     CheckKind, NodeName, Weight,
     state::{ClusterState, Target},

@@ -9,9 +9,9 @@ use super::{
     member::Member,
 };
 use crate::sim::rng::SimRng;
+use lvs_config::cluster;
 use lvs_model::{
     NodeName, PublicKey, Role, Roles,
-    config::cluster,
     state::{ClusterState, Command, Joining, RuleSet, Target},
     verdict::{
         DynamicWeights, HealthState, ObserverPool, ObserverReports, TargetObservers,

@@ -9,7 +9,6 @@ use super::{
     member::Member,
     pools::all_in_place,
 };
-use lvs_dataplane::reconcile::short_pools;
 use lvs_model::{
     NodeName,
     shared::Shared,
@@ -19,6 +18,7 @@ use lvs_model::{
         ballots, fingerprint_or_zero, observers_of_targets, verdict_changes,
     },
 };
+use lvs_reconcile::short_pools;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

@@ -5,15 +5,13 @@
 
 use super::{Cluster, Millis, Violation, member::Member};
 use lvs_base::clock::BootInstant;
-use lvs_dataplane::{
-    kernel::IpvsService,
-    reconcile::{ReconcileInputs, ServiceCache, SlowStart, VipsReady},
-};
+use lvs_kernel::IpvsService;
 use lvs_model::{
     NodeName, Service,
     state::ClusterState,
     verdict::{ObserverPool, dynamic_weights, local_verdicts, observers_of_targets},
 };
+use lvs_reconcile::{ReconcileInputs, ServiceCache, SlowStart, VipsReady};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,

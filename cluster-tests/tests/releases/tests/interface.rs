@@ -13,11 +13,9 @@ use lvs_api::{
 };
 use lvs_base::io::test_clock;
 use lvs_cli::Args;
+use lvs_config::{AgentConfig, cluster};
 use lvs_events::EventHistory;
-use lvs_model::{
-    EventKind,
-    config::{AgentConfig, cluster},
-};
+use lvs_model::EventKind;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use std::{

@@ -9,13 +9,13 @@ use lvs_cluster::{
         testing::{LogOwner, LogStore, StateMachine, StoredMembership, Vote},
     },
 };
-use lvs_dataplane::reconcile::Owned;
+use lvs_config::cluster;
 use lvs_events::{AlarmLedger, EventLog, EventQuery, ProgressByReceiver, delivery::Alert};
 use lvs_model::{
     LeaseMembership, Level,
-    config::cluster,
     state::{ClusterState, Target, fixture::without_failure_policies},
 };
+use lvs_reconcile::Owned;
 use lvs_transport::files;
 use openraft::{
     RaftLogReader,

@@ -2,7 +2,7 @@
 
 use crate::{CommandFailure, Exit};
 use lvs_base::{errors::with_sources, io::durable, text::decode};
-use lvs_model::config::{
+use lvs_config::{
     AgentConfig, LoadError,
     agent_file::{AgentFile, FileOrigin, TEMPLATE, keys},
     load_agent, read_agent,

@@ -1,7 +1,7 @@
 //! Sizes a director's IPVS connection table through modprobe.d(5), before the module is loaded.
 
 use lvs_base::{errors::with_sources, io::durable};
-use lvs_dataplane::kernel::{
+use lvs_kernel::{
     io::table_size,
     table_size::{LoadedTable, MODPROBE_FILE, PARAMETER},
 };

@@ -5,10 +5,8 @@ use crate::CliCommand;
 use clap::Parser;
 use lvs_api::fake::SocketDir;
 use lvs_base::io::test_clock;
-use lvs_model::{
-    NodeId, TimingProfile,
-    config::{agent_file::TEMPLATE, load_agent},
-};
+use lvs_config::{agent_file::TEMPLATE, load_agent};
+use lvs_model::{NodeId, TimingProfile};
 use lvs_transport::files;
 use std::{fs, os::unix::fs::PermissionsExt};
 

@@ -2,8 +2,8 @@
 
 use crate::render::{DoctorFinding, DoctorTopic, Grade};
 use lvs_base::io::root_only::Writers;
+use lvs_config::AgentConfig;
 use lvs_health::script_runner::refused_commands;
-use lvs_model::config::AgentConfig;
 
 /// Returns nothing without such commands.
 pub(in crate::commands) fn diagnose_commands(config: &AgentConfig) -> Vec<DoctorFinding> {

@@ -2,11 +2,12 @@
 
 use super::facts::{AgentPort, DoctorFacts, IpvsSupport};
 use crate::render::{DoctorFinding, DoctorTopic, Grade};
-use lvs_dataplane::kernel::io::process_control::ListedProcess;
-use lvs_dataplane::kernel::{
-    io::changes::LinkState, release::KernelRelease, table_size::TableProblem,
+use lvs_host::peer_on_other_interface;
+use lvs_kernel::{
+    io::{changes::LinkState, process_control::ListedProcess},
+    release::KernelRelease,
+    table_size::TableProblem,
 };
-use lvs_diagnostics::peer_on_other_interface;
 use lvs_model::{PersistenceEngine, Role, Scheduler, state::RuleSet};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,32 +1,29 @@
 //! Reads what `doctor` needs to know about this machine. Changes nothing.
 
 use crate::{CommandFailure, Exit};
-use lvs_base::io::systemctl;
 use lvs_base::{
     clock::{BootClock, Clock},
     errors::with_sources,
-    io::{clock_sync, local_users::ProcessOwner, write_failures},
+    io::{clock_sync, local_users::ProcessOwner, systemctl, write_failures},
 };
-use lvs_dataplane::kernel::io::process_control::{self, ListedProcess};
-use lvs_dataplane::kernel::{
+use lvs_config::{AgentConfig, value::DEFAULT_PORT};
+use lvs_host::names_in;
+use lvs_kernel::{
     DataPlaneError,
     io::{
         Firewall, Ipvs, Modules, Ruleset,
         address::{Addresses, InstalledAddress},
-        cards_with_lro,
-        changes::{self, LinkState, NetworkChange},
+        cards_with_lro, changes,
+        changes::{LinkState, NetworkChange},
         cpu_deadline::{CpuDeadline, TIME_LIMIT},
-        host_network, ipvs_uses_conntrack, read_proc_table, table_size,
+        host_network, ipvs_uses_conntrack, process_control,
+        process_control::ListedProcess,
+        read_proc_table, table_size,
     },
     own_address::{ChosenAddress, WantedAddress, choose},
     table_size::LoadedTable,
 };
-use lvs_diagnostics::names_in;
-use lvs_model::{
-    NodeName, Roles, Track, TrackKind,
-    config::{AgentConfig, value::DEFAULT_PORT},
-    state::RuleSet,
-};
+use lvs_model::{NodeName, Roles, Track, TrackKind, state::RuleSet};
 use lvs_vip::{guard, vrrp};
 use std::{
     collections::{BTreeMap, BTreeSet},

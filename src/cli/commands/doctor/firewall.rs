@@ -4,8 +4,8 @@ use super::{
     facts::DoctorFacts,
     traffic::{examined_node, needed},
 };
-use lvs_dataplane::kernel::io::{Block, BlockReason, ConntrackState, Firewall, Packet, Ruleset};
-use lvs_diagnostics::traffic::{ACK, FIN, FirewallOpening, RequiredTraffic, TrafficKind};
+use lvs_host::traffic::{ACK, FIN, FirewallOpening, RequiredTraffic, TrafficKind};
+use lvs_kernel::io::{Block, BlockReason, ConntrackState, Firewall, Packet, Ruleset};
 use lvs_model::{PortRange, Protocol};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -2,8 +2,9 @@
 
 use crate::render::{DoctorFinding, DoctorTopic, Grade};
 use lvs_base::io::privilege::{SCRIPT_RUNNER, missing};
-use lvs_dataplane::kernel::io::Restriction;
-use lvs_model::{Roles, Severity, config::AgentConfig};
+use lvs_config::AgentConfig;
+use lvs_kernel::io::Restriction;
+use lvs_model::{Roles, Severity};
 
 /// Returns nothing on an ordinary machine, or for another user than root, whose privileges are not
 /// the agent's.

@@ -1,7 +1,7 @@
 //! Lists the traffic that `doctor` expects this node's firewall to admit. No I/O.
 
 use super::facts::{Deployment, DoctorFacts};
-use lvs_diagnostics::traffic::{ExaminedNode, RequiredTraffic, one_port};
+use lvs_host::traffic::{ExaminedNode, RequiredTraffic, one_port};
 use lvs_model::{Protocol, RealServer, Role, state::RuleSet};
 use std::net::Ipv4Addr;
 

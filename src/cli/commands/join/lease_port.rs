@@ -3,7 +3,7 @@
 
 use crate::{CommandFailure, Exit};
 use lvs_api::Status;
-use lvs_dataplane::kernel::io::{
+use lvs_kernel::io::{
     Block, ConntrackState, Device, Packet, Ruleset, address::Addresses, protocol_byte,
 };
 use lvs_model::{Protocol, guard_addr};

@@ -8,12 +8,11 @@ use lvs_api::{
     Client, Status, Version,
     status::{ServerStatus, VerdictStatus},
 };
-use lvs_dataplane::kernel::io::process_control::ListedProcess;
+use lvs_config::{AgentConfig, cluster, load_agent};
 use lvs_health::{check_refusals, restrict_check_files};
+use lvs_kernel::io::process_control::ListedProcess;
 use lvs_model::{
-    Check, CheckKind, Level, Service, TrackHealth, TrackKind,
-    check::server_file_path,
-    config::{AgentConfig, cluster, load_agent},
+    Check, CheckKind, Level, Service, TrackHealth, TrackKind, check::server_file_path,
 };
 
 pub(super) async fn require_none(

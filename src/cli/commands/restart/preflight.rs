@@ -4,14 +4,10 @@ use crate::{Args, CommandFailure};
 use lvs_api::Status;
 use lvs_base::errors::with_sources;
 use lvs_cluster::members::{NodeIdentity, renewal_task};
-use lvs_dataplane::kernel::io::address::is_local_address;
-use lvs_dataplane::kernel::io::process_control::ListedProcess;
-use lvs_dataplane::kernel::io::read_tcp_tables;
+use lvs_config::{AgentConfig, LoadError, load_agent};
 use lvs_health::script_runner::check_commands;
-use lvs_model::{
-    config::{AgentConfig, LoadError, load_agent},
-    guard_addr,
-};
+use lvs_kernel::io::{address::is_local_address, process_control::ListedProcess, read_tcp_tables};
+use lvs_model::guard_addr;
 use std::{
     fs, io,
     net::{SocketAddr, TcpListener, UdpSocket},

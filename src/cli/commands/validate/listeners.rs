@@ -1,7 +1,7 @@
 //! Finds TCP listeners of agent.toml that cannot be bound together. The parser accepts them, because
 //! an agent that cannot bind `[http]` must still start and forward.
 
-use lvs_model::config::AgentConfig;
+use lvs_config::AgentConfig;
 use std::net::{IpAddr, SocketAddr};
 
 /// Describes the first clash.

@@ -37,9 +37,9 @@ pub(super) fn any_bitmap() -> impl proptest::strategy::Strategy<Value = UpBitmap
 #[cfg(test)]
 mod tests {
     use super::*;
+    use lvs_config::cluster::MAX_CHECKED;
     use lvs_model::{
         RealServer,
-        config::cluster::MAX_CHECKED,
         state::fixture::{name, server, service, web},
         verdict::{HealthState, Observation, TargetIndex, compact, fingerprint_or_zero},
     };

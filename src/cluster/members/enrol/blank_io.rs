@@ -10,7 +10,7 @@ use super::{
 };
 use crate::members::Past;
 use lvs_base::{errors::with_sources, tasks::blocking};
-use lvs_model::config::{AgentConfig, EnrolConfig};
+use lvs_config::{AgentConfig, EnrolConfig};
 use lvs_transport::{enrol_secret::EnrolSecret, token::JoinToken};
 use std::{collections::BTreeSet, io, net::SocketAddr, time::Duration};
 use tokio::{net::TcpListener, time::sleep};

@@ -13,9 +13,9 @@ use crate::{
     rpc::{Caller, RpcRequest, RpcResponse},
 };
 use lvs_base::clock::Clock;
+use lvs_config::EnrolConfig;
 use lvs_model::{
     NodeName, Role, Roles,
-    config::EnrolConfig,
     state::{Command, SecurityChange, security::Token},
 };
 use lvs_transport::{tls::Credentials, token::JoinToken};

@@ -6,7 +6,8 @@ use super::{
 };
 use crate::raft::RaftNode;
 use lvs_base::errors::with_sources;
-use lvs_model::{Code, Fault, NodeId, NodeName, Subject, config::EnrolConfig};
+use lvs_config::EnrolConfig;
+use lvs_model::{Code, Fault, NodeId, NodeName, Subject};
 use lvs_transport::enrol_secret::EnrolSecret;
 use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 use tokio::time::sleep;

@@ -7,9 +7,9 @@ use super::{
     message::{Answer, EnrolRefusal, NoAnswer, Question, Sealed, Unverified},
 };
 use lvs_base::io::scratch::Scratch;
+use lvs_config::{AgentConfig, EnrolConfig};
 use lvs_model::{
     Fingerprint, Level, NodeName, NodeRecord, Role, Roles,
-    config::{AgentConfig, EnrolConfig},
     state::{
         ClusterState, Command, Origin, SecurityChange,
         fixture::{cluster, host, name},

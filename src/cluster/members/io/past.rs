@@ -3,7 +3,7 @@
 use super::identity::{IdentityError, NodeIdentity};
 use crate::raft::SUPERSEDED_FILE;
 use lvs_base::io::durable::{self, FileIoError};
-use lvs_model::config::AgentConfig;
+use lvs_config::AgentConfig;
 use lvs_transport::{files, token::JoinToken};
 use std::{
     fs,

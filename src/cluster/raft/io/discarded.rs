@@ -15,9 +15,9 @@ use lvs_base::{
     errors::with_sources,
     io::durable::{self, FileIoError},
 };
+use lvs_config::cluster::to_toml;
 use lvs_model::{
     NodeId, codec,
-    config::cluster::to_toml,
     state::{ClusterState, join_abbreviated},
 };
 use lvs_transport::files;

@@ -1,8 +1,8 @@
 //! The runner's schedule, with a monitor that counts its checks.
 
 use super::*;
-use crate::vip_probe::fixture::{agent_config, healthy};
 use lvs_model::{Code, Penalty, Subject, state::fixture::name};
+use lvs_probes::vip_probe::fixture::{agent_config, healthy};
 use tokio::time::sleep;
 
 #[derive(Default)]

@@ -1,8 +1,9 @@
 //! Reads the firewall and sysctl settings that could explain a failure.
 
-use crate::{host::filtered_interfaces, verify::Causes};
+use crate::verify::Causes;
 use lvs_base::{errors::with_sources, tasks::blocking};
-use lvs_dataplane::kernel::io::Firewall;
+use lvs_host::filtered_interfaces;
+use lvs_kernel::io::Firewall;
 use lvs_model::{NodeName, state::ClusterState};
 use std::collections::BTreeSet;
 

@@ -2,12 +2,12 @@
 //! replies. This also works on the VIP's holder, whose kernel drops packets from the VIP.
 
 use crate::verify::paths::{ForwardingPath, PathResult};
-use lvs_dataplane::kernel::io::{
-    address::{AddressError, Addresses, InstalledAddress},
-    is_unresolvable,
-};
 use lvs_health::path_probe::{
     LocalLinks, ProbeRoute, ReplySocket, RouteError, Segment, address_towards, source,
+};
+use lvs_kernel::io::{
+    address::{AddressError, Addresses, InstalledAddress},
+    is_unresolvable,
 };
 use lvs_model::{ForwardMethod, Mac, state::ClusterState};
 use lvs_vip::guard::arp_probe;

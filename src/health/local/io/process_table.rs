@@ -10,7 +10,7 @@ use lvs_base::{
     clock::{BootClock, BootInstant, Clock},
     io::local_users::{Planted, ProcessOwner},
 };
-use lvs_dataplane::kernel::io::processes::{process_name, process_names};
+use lvs_kernel::io::processes::{process_name, process_names};
 use lvs_model::check::process::ProcessCheck;
 use rustix::{io::Errno, process::Pid};
 use std::{

@@ -1,7 +1,7 @@
 //! Checks whether a local process listens on a TCP or UDP address, with one sock_diag(7) lookup.
 
 use lvs_base::io::local_users::is_system_account;
-use lvs_dataplane::kernel::io::tcp_sockets::ListenerLookup;
+use lvs_kernel::io::tcp_sockets::ListenerLookup;
 use lvs_model::check::steps::Transport;
 use std::{io, net::SocketAddr};
 

@@ -3,7 +3,7 @@
 
 use super::reply_socket::ReplySocket;
 use crate::path_probe::packets::{SOURCE_PORT, Segment, frame};
-use lvs_dataplane::kernel::io::{address::interface_index, link_address};
+use lvs_kernel::io::{address::interface_index, link_address};
 use lvs_model::{
     Mac,
     bgp::{PROBE_INTERFACE, SERVING_INTERFACE},

@@ -1,7 +1,7 @@
 //! A packet socket that receives the replies to path probes on all interfaces.
 
 use crate::path_probe::packets::{SOURCE_PORT, ServerReply, reply};
-use lvs_dataplane::kernel::{
+use lvs_kernel::{
     bpf::{
         JUMP_IF_EQUAL, LOAD_BYTE, LOAD_BYTE_AFTER_X, LOAD_HALF, LOAD_HALF_AFTER_X, RETURN,
         SET_X_TO_IPV4_LENGTH,

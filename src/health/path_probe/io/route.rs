@@ -3,7 +3,7 @@
 
 use super::reply_socket::ReplySocket;
 use crate::path_probe::packets::{Segment, encapsulated, frame};
-use lvs_dataplane::kernel::{
+use lvs_kernel::{
     bpf::RETURN,
     io::{address::InstalledAddress, link_address},
 };

@@ -5,13 +5,11 @@
 
 use crate::local::io::planted;
 use lvs_base::io::local_users::Planted;
-use lvs_model::{
-    check::secret_file::SECRETS_DIRECTORY,
-    config::{
-        AgentConfig,
-        agent::{DEFAULT_DATA_DIR, DEFAULT_FILE},
-    },
+use lvs_config::{
+    AgentConfig,
+    agent::{DEFAULT_DATA_DIR, DEFAULT_FILE},
 };
+use lvs_model::check::secret_file::SECRETS_DIRECTORY;
 use rustix::fs::{Mode, OFlags};
 use std::{
     fs::{self, File, Metadata},

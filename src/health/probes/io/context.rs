@@ -2,7 +2,7 @@
 
 use super::deadline::{ProbeDeadline, ProbeError};
 use crate::result::ProbeOutcome;
-use lvs_dataplane::kernel::io::address::{Addresses, MARK};
+use lvs_kernel::io::address::{Addresses, MARK};
 use lvs_model::{ProbeAddress, ProbeSource, verdict::Cause};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::{

@@ -2,10 +2,10 @@
 
 use super::check_files::{FileContent, refusal};
 use crate::script_runner::{messages::SECRET_VARIABLE, reserved::Reserved};
+use lvs_config::AgentConfig;
 use lvs_model::{
     CheckKind,
     check::{secret_file::SecretFile, steps::Step},
-    config::AgentConfig,
 };
 use std::{
     fs,

@@ -19,9 +19,8 @@ use lvs_base::{
     },
     tasks::Tasks,
 };
-use lvs_model::{
-    Event, GroupMove, ScriptName, ServerName, ServiceName, ShellCommand, config::AgentConfig,
-};
+use lvs_config::AgentConfig;
+use lvs_model::{Event, GroupMove, ScriptName, ServerName, ServiceName, ShellCommand};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     io,

@@ -16,11 +16,13 @@ mod tests;
 mod unit_claim;
 
 use super::socket::{PacketError, SeqpacketSocket};
-use crate::script_runner::messages::{
-    MAX_RUN_BYTES, Program, RunId, ScriptEnd, ScriptReport, ScriptRequest, ScriptSubject,
-    evaluate_exit,
+use crate::script_runner::{
+    messages::{
+        MAX_RUN_BYTES, Program, RunId, ScriptEnd, ScriptReport, ScriptRequest, ScriptSubject,
+        evaluate_exit,
+    },
+    slots::{Owner, Slots},
 };
-use crate::script_runner::slots::{Owner, Slots};
 use catalog::Catalog;
 pub use catalog::{check_commands, check_new_track_scripts, refused_commands};
 use child::Script;
@@ -34,10 +36,8 @@ use lvs_base::{
         runner_channel::{MAX_REPORT_BYTES, RunnerReady, is_packet_socket},
     },
 };
-use lvs_model::{
-    CommandId, Resource,
-    config::{AgentConfig, load_agent},
-};
+use lvs_config::{AgentConfig, load_agent};
+use lvs_model::{CommandId, Resource};
 use rustix::process::Pid;
 use std::{cell::OnceCell, collections::BTreeSet, io, path::Path, sync::Arc, time::Duration};
 use tokio::{

@@ -21,7 +21,7 @@ use crate::{
 };
 use futures_util::{FutureExt, StreamExt, future::join, stream::FuturesUnordered};
 use lvs_base::io::{deadline::PeerDeadline, plain_file};
-use lvs_dataplane::kernel::io::changes::carrier_of;
+use lvs_kernel::io::changes::carrier_of;
 use lvs_model::{
     Check, FileExpectation, ProbeAddress, Track, TrackKind,
     check::{process::ProcessCheck, steps::Transport},

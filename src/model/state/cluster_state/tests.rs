@@ -14,14 +14,12 @@ use crate::{
 };
 use proptest::prelude::*;
 
-mod labels;
 mod maintenance;
 mod members;
 mod memory;
 mod node_maintenance;
 mod overrides;
 mod quorum;
-mod succession;
 
 fn init(cluster_id: &str, timing: TimingProfile) -> Command {
     Command::Init { cluster_id: cluster_id.to_owned(), timing, founding: founding() }

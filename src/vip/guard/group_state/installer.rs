@@ -9,7 +9,7 @@ use crate::guard::{
     protocol::GroupSpec,
 };
 use lvs_base::clock::{BootInstant, unix_ms};
-use lvs_dataplane::kernel::RoutingEntry;
+use lvs_kernel::RoutingEntry;
 use std::{collections::BTreeSet, mem, net::IpAddr, time::Duration};
 
 /// Retry interval for a failed removal. Nothing is released until it succeeds; the address lifetime

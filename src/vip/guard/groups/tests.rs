@@ -17,7 +17,7 @@ use super::*;
 use crate::guard::{
     group_state::LINGER_TIME, interface_monitor::ClaimedPlacements, kernel_queue::KernelQueue,
 };
-use lvs_dataplane::kernel::fence::Packets;
+use lvs_kernel::fence::Packets;
 use lvs_model::{Holding, LeaseMembership, OnQuorumLoss, Ownership, VipGroup, VrrpPriority};
 
 const D1: NodeId = NodeId(1);

@@ -1,7 +1,7 @@
 //! Tests of the interface monitor.
 
 use super::*;
-use lvs_dataplane::kernel::fence::Packets;
+use lvs_kernel::fence::Packets;
 use lvs_model::{Fault, VipGroup, VrrpInstance};
 
 const ME: NodeId = NodeId(1);

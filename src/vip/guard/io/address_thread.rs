@@ -23,7 +23,7 @@ use lvs_base::{
     io::memory::page_faults,
     repeats::LogThrottles,
 };
-use lvs_dataplane::kernel::io::{
+use lvs_kernel::io::{
     PromoteSecondaries,
     address::{AddressError, Addresses, LeaseLifetime, lifetime},
 };

@@ -12,7 +12,7 @@ use lvs_base::{
     clock::{BootClock, BootInstant, Clock},
     repeats::LogThrottles,
 };
-use lvs_dataplane::kernel::io::{
+use lvs_kernel::io::{
     ETH_P_ARP, ETH_P_IPV6, PacketSocket, address::interface_index, hardware_address, link_address,
 };
 use lvs_model::Mac;

@@ -2,7 +2,7 @@
 
 use super::channel::OWN_GUARD;
 use crate::guard::{arp, nd, protocol::ArpGrant};
-use lvs_dataplane::kernel::io::{
+use lvs_kernel::io::{
     PacketSocket, address::interface_index, arp_socket, neighbour_socket, own_ipv6_addresses,
     parent_index,
 };

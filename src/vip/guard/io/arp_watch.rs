@@ -17,7 +17,7 @@ use lvs_base::{
     clock::{BootClock, Clock},
     repeats::LogThrottles,
 };
-use lvs_dataplane::kernel::io::{
+use lvs_kernel::io::{
     PacketSocket, address::interface_index, arp_socket, hardware_address, neighbour_socket,
 };
 use lvs_model::{Mac, VipName};

@@ -8,17 +8,17 @@ use crate::guard::{
     },
 };
 use lvs_base::{io::inherit, tasks::Tasks};
+use lvs_config::AgentConfig;
 use lvs_model::{
     Fitness, HoldBlockers, LeaseMembership, Mac, MembershipId, NodeId, Ownership, PublicKey,
-    TimingProfile, VipName, config::AgentConfig, state::security::KeyRing,
+    TimingProfile, VipName, state::security::KeyRing,
 };
 use lvs_transport::frame;
 use rustix::net::{AddressFamily, sockopt::socket_domain};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     io,
-    net::IpAddr,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     os::unix::net::UnixStream as StdUnixStream,
     sync::{Arc, Mutex, OnceLock},
     time::Duration,

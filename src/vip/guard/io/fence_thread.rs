@@ -8,7 +8,7 @@ use super::{
 };
 use crate::guard::kernel_queue::KernelQueue;
 use lvs_base::clock::BootInstant;
-use lvs_dataplane::kernel::{
+use lvs_kernel::{
     fence::{Closed, Packets},
     io::fence::Fence,
 };

@@ -1,7 +1,7 @@
 //! Lists the interfaces and addresses that the guard follows.
 
 use crate::guard::interface_filter::{FilterDecision, Interest, InterfaceFilter};
-use lvs_dataplane::kernel::io::changes::{NetworkChange, list_addresses, list_links};
+use lvs_kernel::io::changes::{NetworkChange, list_addresses, list_links};
 use std::io;
 
 #[derive(Clone, Debug)]

@@ -2,7 +2,7 @@
 //! wait for `rtnl_lock`.
 
 use super::kernel_thread::spawn;
-use lvs_dataplane::kernel::io::{arp_entries, gateways, own_ipv6_addresses};
+use lvs_kernel::io::{arp_entries, gateways, own_ipv6_addresses};
 use std::{
     collections::BTreeSet,
     net::{IpAddr, Ipv4Addr, Ipv6Addr},

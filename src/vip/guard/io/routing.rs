@@ -8,7 +8,7 @@ use lvs_base::{
     errors::with_sources,
     repeats::LogThrottles,
 };
-use lvs_dataplane::kernel::{
+use lvs_kernel::{
     RoutingEntry,
     io::{
         add_routing_entry,

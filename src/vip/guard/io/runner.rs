@@ -9,7 +9,8 @@ use lvs_base::{
         runner_channel::{self, MAX_REPORT_BYTES, RunnerReady},
     },
 };
-use lvs_model::{codec, config::load_agent};
+use lvs_config::load_agent;
+use lvs_model::codec;
 use rustix::{
     net::{
         AddressFamily, RecvFlags, SocketAddrUnix, SocketFlags, SocketType, connect, recv,

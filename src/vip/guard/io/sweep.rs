@@ -1,7 +1,7 @@
 //! Removes addresses that a previous guard may have left.
 
 use super::vip_file::{self, Placed};
-use lvs_dataplane::kernel::io::{
+use lvs_kernel::io::{
     address::{AddressError, Addresses, LOOPBACK},
     delete_stale_virtual_links, fence, remove_stale_routing_entries,
 };

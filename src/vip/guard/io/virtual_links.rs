@@ -3,7 +3,7 @@
 
 use crate::guard::placement::{Placement, VirtualLink};
 use lvs_base::errors::with_sources;
-use lvs_dataplane::kernel::{
+use lvs_kernel::{
     RoutingEntry,
     io::{
         address::{AddressError, Addresses},

@@ -11,7 +11,7 @@ use lvs_base::{
     clock::BootInstant,
     repeats::{LogThrottle, LogThrottles},
 };
-use lvs_dataplane::kernel::io::{
+use lvs_kernel::io::{
     arp_ignore,
     changes::{DrainedChanges, LinkEvents, NetworkChange},
 };

@@ -1,11 +1,11 @@
 //! Tests of which observations become events.
 
 use super::*;
-use lvs_dataplane::reconcile::{Class, Decision, OutReason, Presence};
 use lvs_model::{
     Holding, Weight,
     state::fixture::{name, target},
 };
+use lvs_reconcile::{Class, Decision, OutReason, Presence};
 
 fn texts(events: &[Event]) -> Vec<String> {
     events.iter().map(|event| format!("{} {} {}", event.kind, event.subject, event.text)).collect()

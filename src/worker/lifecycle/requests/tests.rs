@@ -15,9 +15,7 @@ fn config(dir: &Scratch, roles: &str, more: &str) -> AgentConfig {
 }
 
 fn addresses(list: &str) -> Vec<SocketAddr> {
-    list.split_whitespace()
-        .map(|one| lvs_model::config::value::node_address(one).unwrap())
-        .collect()
+    list.split_whitespace().map(|one| lvs_config::value::node_address(one).unwrap()).collect()
 }
 
 /// The seeds that `join` would use, or its error. Both lists are separated by spaces.

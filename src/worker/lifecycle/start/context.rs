@@ -10,11 +10,12 @@ use lvs_cluster::{
     members::{ClusterMember, NodeIdentity},
     raft::RaftNode,
 };
-use lvs_dataplane::reconcile::ReconcileReport;
-use lvs_diagnostics::{ConditionBoard, HostFacts};
+use lvs_config::AgentConfig;
 use lvs_events::EventLog;
 use lvs_health::ScriptRunner;
-use lvs_model::{NodeName, config::AgentConfig, state::ClusterState};
+use lvs_host::{ConditionBoard, HostFacts};
+use lvs_model::{NodeName, state::ClusterState};
+use lvs_reconcile::ReconcileReport;
 use lvs_vip::guard::GuardChannel;
 use std::{
     mem::replace,

@@ -11,10 +11,11 @@ use crate::dispatch::{
     primaries_io,
 };
 use lvs_anycast::{BgpControl, BgpInputs, Mandates};
-use lvs_dataplane::{kernel::io::Restriction, reconcile::ReconcileInputs};
 use lvs_events::VrrpPriorities;
 use lvs_handover::Mover;
+use lvs_kernel::io::Restriction;
 use lvs_model::{Ownership, Penalties, primary::RoleRecords};
+use lvs_reconcile::ReconcileInputs;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

@@ -13,10 +13,10 @@ use lvs_anycast::BgpControl;
 use lvs_cluster::gossip::{
     self, ClusterView, GossipInputs, GossipSettings, LossCounters, NodeInfo, NodeState,
 };
-use lvs_diagnostics::{NeighbourInputs, start_neighbours};
 use lvs_events::ClaimTimes;
 use lvs_handover::OwnVips;
 use lvs_model::{NodeName, primary::RoleRecords};
+use lvs_probes::{NeighbourInputs, start_neighbours};
 use lvs_transport::{bulk_message::BulkQueues, node_key::NodeKey};
 use std::{
     collections::{BTreeMap, BTreeSet},

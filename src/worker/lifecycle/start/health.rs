@@ -11,7 +11,7 @@ use crate::{
     verdict_task,
 };
 use lvs_base::clock::{BootClock, Clock};
-use lvs_diagnostics::{ProbeInputs, Replica, ServedInputs, VipProber, run_holder, run_prober};
+use lvs_cluster::replica::Replica;
 use lvs_health::{
     HealthInputs, LocalNode, NetworkProber, ProbeStats, SelfReports, TrackStates,
     path_probe::{self, PathProber},
@@ -22,6 +22,7 @@ use lvs_model::{
     state::Target,
     verdict::{Observation, TargetIndexes},
 };
+use lvs_probes::{ProbeInputs, ServedInputs, VipProber, run_holder, run_prober};
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::sync::watch;
 
@@ -82,7 +83,7 @@ pub(super) fn start(
         found,
     };
     context.run_on(&threads.decisions, "served clients", |stop| {
-        lvs_diagnostics::run_served(served, observations_out, probes_out.clone(), stop)
+        lvs_probes::run_served(served, observations_out, probes_out.clone(), stop)
     });
     context.run_on(&threads.decisions, "verdicts", |stop| {
         verdict_task::run(context.raft().clone(), context.view.clone(), observers.clone(), stop)

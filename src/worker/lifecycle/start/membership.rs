@@ -18,9 +18,9 @@ use lvs_cluster::{
         rotation_task,
     },
     raft::{Discarded, Replacement},
+    replica::{Replica, ReplicaWatch},
 };
-use lvs_diagnostics::{Replica, ReplicaWatch};
-use lvs_model::config::AgentConfig;
+use lvs_config::AgentConfig;
 use lvs_transport::tls::Credentials;
 use std::sync::Arc;
 use tokio::sync::{Mutex, mpsc, watch};

@@ -1,8 +1,9 @@
 //! Starts watching this machine's network and settings.
 
 use super::context::Context;
-use lvs_diagnostics::{HostWatch, MonitorInputs, run_monitors};
+use lvs_diagnostics::{MonitorInputs, run_monitors};
 use lvs_health::TrackStates;
+use lvs_host::HostWatch;
 use lvs_model::Penalties;
 use std::sync::Arc;
 use tokio::sync::watch;

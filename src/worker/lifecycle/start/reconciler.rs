@@ -3,11 +3,9 @@
 use super::context::{Context, MemberParts};
 use crate::{dispatch::refusals_task::RefusalsTask, lifecycle::running::ReconcileTask};
 use lvs_base::clock::BootClock;
-use lvs_dataplane::{
-    kernel::io::Linux,
-    reconcile::{self, InputSource, Owned, ReconcileInputs, ReconcileReport},
-};
 use lvs_handover::Handovers;
+use lvs_kernel::io::Linux;
+use lvs_reconcile::{InputSource, Owned, ReconcileInputs, ReconcileReport};
 use tokio::sync::watch;
 
 /// The reconciler before its start. The report is empty until then.

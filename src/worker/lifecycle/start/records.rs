@@ -3,9 +3,9 @@
 use super::context::{Context, MemberParts};
 use crate::event_log::{self, EventSources, notify_task::Notifications};
 use lvs_base::io::follow::restart_on_change;
-use lvs_diagnostics::VipProber;
 use lvs_events::ProgressByReceiver;
 use lvs_model::Condition;
+use lvs_probes::VipProber;
 use lvs_queries::Machine;
 use tokio::sync::watch;
 

@@ -5,7 +5,7 @@
 
 use super::memory::GuardMemory;
 use lvs_base::text::Format;
-use lvs_model::config::{AgentConfig, LoadError, decode_file, parse_agent, read_agent};
+use lvs_config::{AgentConfig, LoadError, decode_file, parse_agent, read_agent};
 use std::{io, os::fd::OwnedFd, path::PathBuf, sync::Arc};
 
 /// These name the descriptors of the copy, and of the pending load.

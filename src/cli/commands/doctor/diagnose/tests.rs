@@ -1,7 +1,7 @@
 //! Tests of the findings for each kind of machine.
 
 use super::{super::facts::Intent, *};
-use lvs_dataplane::kernel::{
+use lvs_kernel::{
     io::Firewall,
     own_address::{AddressSource, ChosenAddress},
     table_size::LoadedTable,

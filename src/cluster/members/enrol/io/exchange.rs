@@ -10,7 +10,8 @@ use crate::{
 };
 use futures_util::future::join_all;
 use lvs_base::{clock::Clock, host::host_near, rate_limit::RateLimit, tasks::blocking};
-use lvs_model::{Fingerprint, config::EnrolConfig};
+use lvs_config::EnrolConfig;
+use lvs_model::Fingerprint;
 use lvs_transport::{
     certificate::Certificate,
     enrol_secret::{Binding, EnrolSecret},

@@ -11,10 +11,8 @@ use crate::{
 };
 use futures_util::{FutureExt, future::BoxFuture};
 use lvs_base::{clock::Clock, tasks::blocking};
-use lvs_model::{
-    NodeId,
-    config::{AgentConfig, EnrolConfig},
-};
+use lvs_config::{AgentConfig, EnrolConfig};
+use lvs_model::NodeId;
 use lvs_transport::{
     authority::{self, Authority, NodeSubject},
     node_key::NodeKey,

@@ -1,7 +1,8 @@
 //! Looks up the user that scripts run as, and the group of a command.
 
 use lvs_base::accounts::{User, group_id, users};
-use lvs_model::{ScriptUser, config::read_text};
+use lvs_config::read_text;
+use lvs_model::ScriptUser;
 use rustix::process::{Gid, Uid};
 use std::{fs::File, io, path::Path};
 

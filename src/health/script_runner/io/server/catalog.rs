@@ -10,9 +10,8 @@ use lvs_base::{
     io::root_only::{Exposure, SEARCH_PATH, Writers},
     tasks::blocking,
 };
-use lvs_model::{
-    CommandId, Environment, Resource, RunAs, ShellCommand, Track, TrackKind, config::AgentConfig,
-};
+use lvs_config::AgentConfig;
+use lvs_model::{CommandId, Environment, Resource, RunAs, ShellCommand, Track, TrackKind};
 use std::{collections::BTreeMap, path::Path};
 
 const SHELL: &str = "/bin/sh";

@@ -3,7 +3,7 @@
 //!
 //! A script is a subreaper (prctl(2)), so while it lives, even daemons are its descendants.
 
-use lvs_dataplane::kernel::io::processes::process_ids;
+use lvs_kernel::io::processes::process_ids;
 use rustix::process::{Pid, Signal, kill_process};
 use std::{cell::RefCell, collections::HashSet, fs, io};
 

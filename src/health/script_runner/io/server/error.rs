@@ -2,7 +2,7 @@
 
 use super::account::AccountError;
 use lvs_base::io::privilege::PrivilegeError;
-use lvs_model::config::LoadError;
+use lvs_config::LoadError;
 use std::{io, path::PathBuf};
 
 #[derive(Debug, thiserror::Error)]

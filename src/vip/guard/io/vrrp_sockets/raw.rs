@@ -2,7 +2,7 @@
 
 use crate::vrrp::{MULTICAST_V4, MULTICAST_V6, PROTOCOL};
 use lvs_base::clock::{BootClock, BootInstant, Clock};
-use lvs_dataplane::kernel::{bpf::RETURN, io::address::interface_index};
+use lvs_kernel::{bpf::RETURN, io::address::interface_index};
 use socket2::{Domain, InterfaceIndexOrAddress, Protocol, SockAddr, SockFilter, Socket, Type};
 use std::{
     io::{self, Read},

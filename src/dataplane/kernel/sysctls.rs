@@ -1,4 +1,0 @@
-//! Sysctls, and the other settings that the agent restores once it no longer needs them.
-
-pub(crate) mod io;
-pub(crate) mod settings;
