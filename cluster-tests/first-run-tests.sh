@@ -1,9 +1,9 @@
 #!/bin/bash
-# Tests what a first run does on other machines: the checks of scripts/machine.sh, against mock
+# Tests what a first run does on other machines: the checks of scripts/lib/machine.sh, against mock
 # commands, and the unpacking of each kind of kernel source. It needs no root.
-. "$(dirname "$0")/../scripts/lib.sh"
-. "$ROOT/scripts/machine.sh"
-. "$ROOT/cluster-tests/scenarios/lib.sh"
+. "$(dirname "$0")/../scripts/lib/common.sh"
+. "$ROOT/scripts/lib/machine.sh"
+. "$ROOT/cluster-tests/lib.sh"
 unset SUDO_USER LVS_LAB_BIN
 export CARGO_TARGET_DIR=$SCRATCH/target
 

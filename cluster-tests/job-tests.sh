@@ -1,8 +1,8 @@
 #!/bin/bash
-# Tests start_job and finish_job of scripts/lib.sh. It chooses pids, so scripts/check runs it in a
+# Tests start_job and finish_job of scripts/lib/common.sh. It chooses pids, so scripts/check runs it in a
 # PID namespace of its own.
-. "$(dirname "$0")/../scripts/lib.sh"
-. "$ROOT/cluster-tests/scenarios/lib.sh"
+. "$(dirname "$0")/../scripts/lib/common.sh"
+. "$ROOT/cluster-tests/lib.sh"
 
 # late CMD…: runs CMD as a job, and asks for the result after another child has had its pid.
 late() (

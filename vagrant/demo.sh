@@ -2,7 +2,7 @@
 # The demo on virtual machines: forms a cluster, fails a director and a web server, and restores
 # both. See --help.
 set -euo pipefail
-. "$(dirname "$(readlink -f "$0")")/../scripts/lib.sh"
+. "$(dirname "$(readlink -f "$0")")/../scripts/lib/common.sh"
 . "$ROOT/vagrant/demo-lib.sh"
 
 usage() {

@@ -55,7 +55,7 @@ jobs:
             ~/.cache/lvs-agent
             /usr/local/cargo/bin/cargo-deny
             target/released/*/lvs-agent
-          key: tools-${{ hashFiles('cluster-tests/kernel/*', 'scripts/lib.sh', 'scripts/released') }}
+          key: tools-${{ hashFiles('cluster-tests/kernel/*', 'scripts/lib/common.sh', 'scripts/lib/released') }}
       - name: Install the linters and the RustSec database
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
@@ -76,8 +76,8 @@ jobs:
           status=0
           scripts/test || status=1
           LVS_FULL_TESTS=1 scripts/check --docs || status=1
-          bash -c '. scripts/lib.sh && fast_tests' || status=1
-          scripts/libc-test || status=1
+          bash -c '. scripts/lib/common.sh && fast_tests' || status=1
+          scripts/tools/libc-test || status=1
           scripts/fuzz --seconds 2 || status=1
           scripts/robustness --shrink 0 cluster-tests/robustness/plans/*.plan 1 2 3 4 || status=1
           exit $status
@@ -98,7 +98,7 @@ jobs:
         run: |
           scripts/sim --first "${GITHUB_RUN_NUMBER}0000" --seeds 10000
           scripts/sim --verdicts --first "${GITHUB_RUN_NUMBER}0000" --seeds 10000
-          scripts/properties
+          scripts/tools/properties
           scripts/fuzz --seconds 30 --seed "$GITHUB_RUN_NUMBER"
 
       - if: failure()

@@ -3,7 +3,7 @@
 # agent's document, and calls the agent with it through a relay.
 set -euo pipefail
 here=$(dirname "$(readlink -f "$0")")
-. "$here/../../scripts/lib.sh"
+. "$here/../../scripts/lib/common.sh"
 tools=$CACHE/openapi-python-client
 if ! cmp -s "$here/requirements.txt" "$tools/requirements.txt"; then
   quietly "creating a Python environment" /usr/bin/python3 -m venv --clear "$tools"

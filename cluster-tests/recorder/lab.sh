@@ -1,5 +1,5 @@
 #!/bin/bash
-# Run by scripts/record-release inside the lab, with the released binary as the agent. Puts a
+# Run by scripts/tools/record-release inside the lab, with the released binary as the agent. Puts a
 # cluster through every command of that release, and records the commands and the data directories.
 # Usage: lab.sh FOLDER, where FOLDER/config holds the files that the release accepts.
 set -euo pipefail

@@ -6,8 +6,8 @@
 # $VM_KEY (ssh key), $VM_DEB and $VM_DEB_PREVIOUS (packages) and $VM_CPUS. The test runs in the LAN's
 # namespace, where this machine is the client at 10.77.0.1. Figures and checks come from the
 # scenario library.
-# shellcheck source=../scenarios/lib.sh
-. "$(dirname "${BASH_SOURCE[0]}")/../scenarios/lib.sh"
+# shellcheck source=../lib.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib.sh"
 
 NETWORK=10.77.0
 VIP=$NETWORK.100

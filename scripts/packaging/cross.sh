@@ -1,4 +1,4 @@
-# Sourced after lib.sh: builds and runs programs for another architecture than this machine's.
+# Sourced after common.sh: builds and runs programs for another architecture than this machine's.
 # shellcheck shell=bash
 
 # cpu_of ARCH: prints the name that Rust, rpm and `uname -m` have for Debian's ARCH.

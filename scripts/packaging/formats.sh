@@ -11,7 +11,7 @@ stage() {
   local file path
   tree=$work/$1
   install -D -m 755 "$program" "$tree/usr/sbin/lvs-agent"
-  while read -r file path; do install -D -m 644 "scripts/debian/$file" "$tree/$path"; done <scripts/debian/files
+  while read -r file path; do install -D -m 644 "scripts/packaging/debian/$file" "$tree/$path"; done <scripts/packaging/debian/files
   add 644 $DOC docs/*.md docs/*.svg docs/*.png CHANGELOG.md
   # Here the changelog lies beside the manual's pages, not above them.
   sed -i 's|](docs/|](|g; s|](\.\./CHANGELOG|](CHANGELOG|g' "$tree/$DOC"/*.md
@@ -65,11 +65,11 @@ make_deb() { # FILE
   rm -r "$tree/usr/share/licenses"
   [ -z "$notices" ] || add 644 $DOC "$notices"/*
   [ -z "$pages" ] || mv "$tree"/usr/share/zsh/{site-functions,vendor-completions}
-  install -D -m 644 scripts/debian/lintian-overrides "$tree/usr/share/lintian/overrides/lvs-agent"
-  add 644 DEBIAN scripts/debian/conffiles
-  write_maintainer_scripts scripts/debian "$program" "$version" "$tree/DEBIAN" "$about"
+  install -D -m 644 scripts/packaging/debian/lintian-overrides "$tree/usr/share/lintian/overrides/lvs-agent"
+  add 644 DEBIAN scripts/packaging/debian/conffiles
+  write_maintainer_scripts scripts/packaging/debian "$program" "$version" "$tree/DEBIAN" "$about"
 
-  maintainer=$(sed -n 's/^Maintainer: //p' scripts/debian/control)
+  maintainer=$(sed -n 's/^Maintainer: //p' scripts/packaging/debian/control)
   [[ $version != *-* ]] || changelog=changelog.Debian.gz
   printf 'lvs-agent (%s) unstable; urgency=medium\n\n  * See CHANGELOG.md in this directory.\n\n -- %s  %s\n' \
     "$version" "$maintainer" "$(date -R -u -d "@$SOURCE_DATE_EPOCH")" | gzip -9n >"$tree/$DOC/$changelog"
@@ -77,7 +77,7 @@ make_deb() { # FILE
 
   (cd "$tree" && find usr -type f | LC_ALL=C sort | xargs md5sum >DEBIAN/md5sums)
   size=$(du -sk --apparent-size --exclude=DEBIAN "$tree" | cut -f 1)
-  sed -e '/^#/d' -e "s|@VERSION@|$version|" -e "s|@ARCH@|$arch|" -e "s|@SIZE@|$size|" scripts/debian/control >"$tree/DEBIAN/control"
+  sed -e '/^#/d' -e "s|@VERSION@|$version|" -e "s|@ARCH@|$arch|" -e "s|@SIZE@|$size|" scripts/packaging/debian/control >"$tree/DEBIAN/control"
   # Debian 11 cannot unpack zstd, which is the default on Ubuntu.
   [ -z "$fast" ] || compression=(-Zgzip -z1)
   dpkg-deb --root-owner-group "${compression[@]}" --build "$tree" "$1"
@@ -115,4 +115,4 @@ make_tar() { # FILE
   tar -C "$work" --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner -c "$name" | gzip -n -$level >"$1"
 }
 
-make_oci() { scripts/image "$program" "$arch" "$version" "$1" ${notices:+"$notices"}; } # FILE
+make_oci() { scripts/packaging/image "$program" "$arch" "$version" "$1" ${notices:+"$notices"}; } # FILE

@@ -12,7 +12,7 @@ use lvs_model::{NodeName, Roles, TimingProfile, ZoneName};
 use std::{collections::BTreeSet, net::SocketAddr};
 
 /// The file that the package installs: every key, commented out.
-pub const TEMPLATE: &str = include_str!("../../scripts/debian/agent.toml");
+pub const TEMPLATE: &str = include_str!("../../scripts/packaging/debian/agent.toml");
 
 /// Prefix of the last line of a file that `configure` wrote.
 const CHECKSUM: &str = "# checksum ";

@@ -52,7 +52,8 @@ fn shipped_links_resolve() {
 
 #[test]
 fn links_of_this_version_are_listed() {
-    let shipped = ["src", "examples", "scripts/debian", "scripts/packaging", "scripts/install"];
+    let shipped =
+        ["src", "examples", "scripts/packaging/debian", "scripts/packaging", "scripts/install"];
     let mut links = shipped.map(|path| links_below(&repository_root().join(path))).concat();
     assert!(links.len() > 20, "{links:?}");
     let list = pages::read(LIST);

@@ -151,7 +151,7 @@ impl<'a> Search<'a> {
         fs::create_dir_all(&options.out)?;
         let mut old = String::new();
         if needs_old {
-            let mut released = Command::new(options.root.join("scripts/released"));
+            let mut released = Command::new(options.root.join("scripts/lib/released"));
             let built = released.arg(&options.release).stderr(Stdio::inherit()).output()?;
             ensure!(built.status.success(), "the release {} cannot be built", options.release);
             old = String::from_utf8_lossy(&built.stdout).trim().into();

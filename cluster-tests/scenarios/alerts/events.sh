@@ -2,7 +2,7 @@
 # Any node lists the cluster's events in order. They survive restarts, and reach a script and a
 # webhook exactly once, even when the notifying node changes.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 # r1 and r2 send server, VIP and node events to a script and a webhook. The client hosts the
 # webhook.

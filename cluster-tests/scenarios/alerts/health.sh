@@ -2,7 +2,7 @@
 # `health` exits like a Nagios plugin, `status` starts with the overall state, and a critical
 # condition is logged and produces one event.
 # lab: --ci
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 # exits CODE HOST [ARGUMENT…]: `health` prints one line and exits with this code.
 exits() {

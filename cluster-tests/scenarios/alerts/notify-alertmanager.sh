@@ -2,8 +2,8 @@
 # Debian's Alertmanager has an alert for as long as its fault holds, also when the sending node dies
 # or the faulty server is removed.
 # lab: --packages prometheus-alertmanager:prometheus-alertmanager -- it waits a minute for an alert to be repeated
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/notify.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/notify.sh"
 
 printf '%s\n' 'route: { receiver: nobody }' 'receivers: [{ name: nobody }]' >$BOARD/alertmanager.yml
 on c prometheus-alertmanager --config.file $BOARD/alertmanager.yml --storage.path $BOARD/data --cluster.listen-address= 2>"$LVS_LAB_LOG/alertmanager.log" &

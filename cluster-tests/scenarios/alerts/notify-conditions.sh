@@ -2,8 +2,8 @@
 # The last message and the last event about each condition and node match the present state, after
 # the sender is isolated and after it loses power with a condition raised.
 # lab: --cluster none --packages json_pp:perl -- it waits out an outage, a power loss and a partition
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/notify.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/notify.sh"
 
 start_mock
 for host in d1 d2 r1; do

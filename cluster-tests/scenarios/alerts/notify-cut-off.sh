@@ -1,8 +1,8 @@
 #!/bin/bash
 # When only the sending director cannot reach the webhook, the other one delivers the alarm.
 # lab: --cluster none --packages nft:nftables -- the sender first tries for half a minute
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/notify.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/notify.sh"
 
 start_mock
 for host in d1 d2; do setting $host '[[notify]]' "url = \"$MOCK/plain/hook\""; done

@@ -2,8 +2,8 @@
 # Postfix takes the agent's mail in plain text, by STARTTLS and by implicit TLS, with a login; a
 # rejected recipient does not keep it from the others.
 # lab: --packages postfix:postfix,saslpasswd2:sasl2-bin,/usr/share/doc/libsasl2-modules:libsasl2-modules,openssl:openssl,socat:socat -- Postfix starts slowly in the lab
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/notify.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/notify.sh"
 
 { ca ours && ca theirs && certificate mail ours "$(address c)"; } 2>"$SCRATCH/openssl" || give_up "openssl makes no certificates"
 POSTFIX=$BOARD/postfix

@@ -2,9 +2,9 @@
 # A fault that every director has stays one page while the VIP moves, and a BACKUP's FAULT is
 # reported.
 # lab: --packages nft:nftables,json_pp:perl -- it watches a page for 20 s after each of four moves
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/notify.sh"
-. "$(dirname "$0")/../lib/vip-probe.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/notify.sh"
+. "$(dirname "$0")/../../lib/vip-probe.sh"
 
 start_mock
 echo ROUTINGSECRET >$BOARD/routing

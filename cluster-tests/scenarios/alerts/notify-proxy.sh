@@ -2,8 +2,8 @@
 # Webhooks reach their receivers through tinyproxy, by agent.toml or by the environment, and its
 # password stays secret.
 # lab: --packages tinyproxy:tinyproxy-bin,socat:socat,nft:nftables,json_pp:perl
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/notify.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/notify.sh"
 
 start_mock
 { ca ours && ca theirs && certificate right ours 10.0.0.10; } 2>/dev/null || give_up "openssl makes no certificates"

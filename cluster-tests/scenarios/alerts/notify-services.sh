@@ -2,8 +2,8 @@
 # Mocks of Slack, DingTalk, WeCom, Feishu and PagerDuty accept the agent's messages; refusals,
 # redirects and rate limits are reported and block nothing, and no token leaks.
 # lab: --alone --packages json_pp:perl -- it waits for a Retry-After and for a restarted agent
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/notify.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/notify.sh"
 
 start_mock
 echo SIGNSECRET >$BOARD/sign

@@ -2,7 +2,7 @@
 # `health`, `status`, `explain`, the page and the metrics give a service the same rating, from lost
 # protection to the loss of every director. An outage has one condition that pages.
 # lab: --cluster none -- it waits out several grace periods
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 BOARD=/run/one-rating
 mkdir -p $BOARD && chmod 755 $BOARD

@@ -2,8 +2,8 @@
 # The commands of docs/paging.md lead to a test page. After that, the loss of all servers and the loss
 # of all directors each send one page, and the inhibit rules mute only what they should.
 # lab: --packages prometheus:prometheus,prometheus-alertmanager:prometheus-alertmanager,openssl:openssl -- pages take a minute or two
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/notify.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/notify.sh"
 
 PROJECT=$(readlink -f "$(dirname "$0")/../../..")
 ETC=$SCRATCH/etc

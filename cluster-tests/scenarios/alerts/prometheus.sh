@@ -2,7 +2,7 @@
 # Debian's Prometheus scrapes the cluster over TLS with a password. The metrics pass promtool, every
 # dashboard query returns data, and a killed server and a killed director each fire their own alert.
 # lab: --cluster none --packages prometheus:prometheus,openssl:openssl -- alerts fire only after 30 s
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 EXAMPLES=$(readlink -f "$(dirname "$0")/../../../examples")
 HOSTS_SCRAPED=(d1 d2 r1)

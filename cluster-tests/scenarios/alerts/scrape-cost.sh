@@ -2,8 +2,8 @@
 # Measures a scrape of 10,000 checked servers, and how soon a failed server leaves IPVS while clients
 # scrape without pause and others never read their response.
 # lab: --figures --time real --cluster none --real-servers 4 --memory 2048 --timeout 600 -- it measures CPU time
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/many-servers.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/many-servers.sh"
 
 # Only the directors run agents. Five would saturate the guest's one CPU before the first scrape.
 many_servers 500 d1 d2

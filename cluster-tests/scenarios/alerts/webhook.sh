@@ -1,8 +1,8 @@
 #!/bin/bash
 # An HTTPS webhook is notified when a service loses and regains its quorum, but only if its
 # certificate has the configured CA and the right name. A script on each director is notified too.
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/notify.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/notify.sh"
 
 # Certificates: `right` is valid, `stranger` is from an unknown CA, and `elsewhere` is for another
 # address.

@@ -2,9 +2,9 @@
 # `health` shows a route that the router filters, and a routing daemon that is stuck, misconfigured
 # or half dead. `maintenance` fails rather than lose the traffic.
 # lab: --cluster none --routing-daemons --packages bird:bird2,vtysh:frr -- four faults, each with its timeout
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 DIRECTORS="d1 d2" DAEMON=frr8 DAEMON_HOST=d2
-. "$(dirname "$0")/../lib/bgp.sh"
+. "$(dirname "$0")/../../lib/bgp.sh"
 
 holders() { status r1 '.vips[0].holders[]' | xargs; }
 

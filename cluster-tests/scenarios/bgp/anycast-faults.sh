@@ -2,8 +2,8 @@
 # An anycast director withdraws for a fault of its own: a firewall, a track or a dead agent. A fault
 # that all share withdraws none, and no request fails without a quorum.
 # lab: --cluster none --real-servers 5 --packages bird:bird2,nft:nftables --timeout 600 -- seven faults on seven agents, with recovery from each
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/bgp.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/bgp.sh"
 
 firewall() { on "$1" nft "add table inet fw; add chain inet fw input { type filter hook input priority 0; }; add rule inet fw input $2"; }
 no_firewall() { on "$1" nft delete table inet fw; }

@@ -2,9 +2,9 @@
 # The output of `bgp-config` works with FRR: even shares, both address families, maintenance, a dead
 # agent and a power loss. The other directors run BIRD, since FRR's BFD is slow in virtual time.
 # lab: --cluster none --real-servers 5 --routing-daemons --packages bird:bird2,vtysh:frr -- seven agents and seven routing processes under load
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 DAEMON=frr8 DAEMON_HOST=r4
-. "$(dirname "$0")/../lib/bgp.sh"
+. "$(dirname "$0")/../../lib/bgp.sh"
 
 bgp_network ipv6
 # shellcheck disable=SC2086

@@ -2,9 +2,9 @@
 # Anycast works over IPv4 and IPv6, with direct routing, tunnels and source NAT. An ICMP error about
 # packet size reaches the right server through a director that has never seen the connection.
 # lab: --ci --cluster none --packages bird:bird2,nft:nftables -- six services on five agents and three routing daemons
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 DIRECTORS="d1 d2"
-. "$(dirname "$0")/../lib/bgp.sh"
+. "$(dirname "$0")/../../lib/bgp.sh"
 
 declare -A METHOD=([1]='forward = "dr"' [2]='forward = "tun"' [3]=$'forward = "nat"\nsource_nat = true')
 vip() { if [ "$1" = 4 ]; then echo "198.51.100.$2"; else echo "2001:db8:100::$2"; fi; }

@@ -2,8 +2,8 @@
 # An anycast director that alone cannot reach the servers withdraws. A failed server disturbs no
 # other connection. With connection sync, those of a drained server survive changes of director.
 # lab: --cluster none --real-servers 5 --packages bird:bird2 -- seven agents and five routing daemons under load
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/bgp.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/bgp.sh"
 
 # table DIRECTOR: its destinations and their weights, in the kernel's order.
 table() { on "$1" ipvsadm -Ln --nosort | awk '$1 == "->" && $2 ~ /^10/ { print $2, $4 }' | xargs; }

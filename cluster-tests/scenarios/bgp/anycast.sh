@@ -2,8 +2,8 @@
 # Four directors with BIRD share an anycast VIP evenly. Adding one, maintenance, `withdraw` and
 # restarts fail no request and reset no connection. A power loss costs only that director's share.
 # lab: --cluster none --real-servers 5 --packages bird:bird2 -- seven agents and five routing daemons under load
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/bgp.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/bgp.sh"
 
 bgp_network
 setting d1 '[http]' 'listen = "127.0.0.1:7480"'

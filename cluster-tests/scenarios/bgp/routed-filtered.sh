@@ -2,9 +2,9 @@
 # The router filters the route of a routed group's next holder. The switchover fails, and the former
 # holder goes on serving the clients.
 # lab: --cluster none --packages bird:bird2 -- waits for the route probes to time out
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 DIRECTORS="d1 d2"
-. "$(dirname "$0")/../lib/bgp.sh"
+. "$(dirname "$0")/../../lib/bgp.sh"
 
 bgp_network
 bgp_cluster d1 d2

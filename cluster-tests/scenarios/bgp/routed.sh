@@ -2,9 +2,9 @@
 # Only the lease holder announces a routed group, and the directors are in different subnets. A
 # switchover keeps connections, and the route survives a lost session, quorum or holder.
 # lab: --cluster none --packages bird:bird2,nft:nftables -- five moves, with recovery from each
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 DIRECTORS="d1 d2"
-. "$(dirname "$0")/../lib/bgp.sh"
+. "$(dirname "$0")/../../lib/bgp.sh"
 
 # announced_promptly NAME HOST: checks the time from HOST's latest lease to its announcement.
 announced_promptly() {

@@ -1,8 +1,8 @@
 #!/bin/bash
 # A change that is not confirmed is rolled back on time although its leader dies. A confirmed one
 # stays, and no other change can come in between.
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/changes.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/changes.sh"
 
 expect "the cluster serves" wait_until 20 serves
 edited heavy 's/^weight = 1/weight = 5/'

@@ -1,8 +1,8 @@
 #!/bin/bash
 # `apply --verify` rolls back a wrong port in a service, a server or a check, and keeps a change that
 # works without failing a request.
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/changes.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/changes.sh"
 
 expect "the cluster serves" wait_until 20 serves
 edited good 's/^scheduler = .*/scheduler = "rr"/'

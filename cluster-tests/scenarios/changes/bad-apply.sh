@@ -3,7 +3,7 @@
 # is unaffected. A suspicious file causes warnings and fails --strict; once applied, its effects are
 # reported once, with their cause.
 # lab: --gate --real-too
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 bad=$SCRATCH/bad.toml
 sed -e 's/^scheduler = .*/scheduler = "roundrobin"/' -e 's/^address = "10.0.0.22"/address = "10.0.0.322"/' "$LVS_LAB_CLUSTER" >"$bad"

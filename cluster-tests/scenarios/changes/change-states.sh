@@ -1,8 +1,8 @@
 #!/bin/bash
 # Two operators race with each other and with deadlines. Neither keeps or brings back a change by
 # accident, and every command that succeeds on a pending change gives its deadline.
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/changes.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/changes.sh"
 
 ann() { on d1 env SUDO_USER=ann lvs-agent "$@"; }
 bob() { on d2 env SUDO_USER=bob lvs-agent "$@"; }

@@ -2,8 +2,8 @@
 # By default a removed server finishes its connections, until it is disabled or its machine falls
 # silent, and its sticky clients move at once. A drain under `mh` fails no client. An outage names the
 # change before it, and a healthy server that is drained.
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/changes.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/changes.sh"
 
 does() { exits 0 "$*" on d1 lvs-agent "$@"; }
 served_by() { [ "$(requests "$1" "$(on c probe http "http://$VIP/" --every 100 --for 1)")" -ge 9 ]; }

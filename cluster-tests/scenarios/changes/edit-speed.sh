@@ -2,9 +2,9 @@
 # Time from the start of `server set` or `server add` until the change is in the kernels of both
 # directors, with 10,000 servers configured. All agents and the command share the guest's one CPU.
 # lab: --rarely --figures --as-packaged --time real --cluster none --real-servers 1 --memory 2048 --timeout 600 -- it loads two tables of 10,000 servers
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 TIMES=${TIMES:-$(short_or_long 6 20)}
-. "$(dirname "$0")/../lib/phases.sh"
+. "$(dirname "$0")/../../lib/phases.sh"
 
 # file SERVICES SERVERS: SERVICES services with SERVERS servers each.
 file() {

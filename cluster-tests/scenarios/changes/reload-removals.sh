@@ -3,7 +3,7 @@
 # service in use. Clients leave a sorry server on the director when the pool recovers, unless the
 # director is in that pool.
 # lab: --cluster none --real-servers 2
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 FILE=/etc/lvs-agent/cluster.toml
 service() { # PORT SERVER

@@ -2,9 +2,9 @@
 # A pair follows edits and reverts of its files, also of `roles` and after `apply`. Neither a start nor a
 # reinstallation undoes a command, and neither a start nor a new worker loads a refused file.
 # lab: --cluster none --real-servers 1
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/enrol.sh"
-. "$(dirname "$0")/../lib/pair.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/enrol.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
 
 FILE=/etc/lvs-agent/cluster.toml
 reload() { show_output on "$1" lvs-agent reload; }

@@ -2,8 +2,8 @@
 # Commands that take servers away ask or refuse as `apply` does, and `rollback` undoes a mistyped
 # label. `restart` keeps an agent whose successor could not start. A dead server still expires.
 # lab: -- waits for the minute of `remove_servers_after`
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/lifecycle.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/lifecycle.sh"
 
 { vips_alone && cat; } >"$SCRATCH/pool.toml" <<'TOML'
 [[pool]]

@@ -1,8 +1,8 @@
 #!/bin/bash
 # Every kind of rollback moves a persistent client off the rejected server at once: one that would
 # drain, one that drains already, and one that returns to weight 0.
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/changes.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/changes.sh"
 
 # pool NAME SERVER:WEIGHT…: writes NAME.toml, a persistent service that drains for an hour.
 pool() {

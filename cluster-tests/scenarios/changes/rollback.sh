@@ -2,8 +2,8 @@
 # A truncated file is refused by --strict and questioned on a terminal. Once applied, `rollback`
 # undoes it. The history names author and reason, and survives restarts and a backup.
 # lab: --packages script:bsdutils
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/changes.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/changes.sh"
 
 expect "the cluster serves" wait_until 20 serves
 cut=$SCRATCH/cut.toml

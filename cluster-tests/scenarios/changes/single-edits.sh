@@ -2,7 +2,7 @@
 # Twenty concurrent edits on two directors all take effect, with one revision each and no failed
 # request. `plan` names the edits that a file would undo. Overrides take several servers.
 # lab: -- it runs about fifty commands
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 revision() { status d1 .cluster.revision; }
 weight_of() { on "$1" ipvsadm -Ln -t "$VIP:$3" | awk -v server="$2:$3" '$2 == server { print $4 }'; }

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Awkward but realistic files are applied to a serving cluster: UTF-16, names with capitals, a
 # truncated file, and control characters.
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 # A truncated file is valid, but would remove the service.
 revision=$(status d1 .cluster.revision)

@@ -2,8 +2,8 @@
 # `apply --verify` judges each changed server, also with one director, so that nothing can probe the
 # VIP, and with a health check that runs every five minutes.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/changes.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/changes.sh"
 
 edited slow 's/^interval = .*/interval = "5m"\nretry = "1m"\nport = 80/'
 # variant NAME SED_ARGUMENT…: writes NAME.toml, an edited copy of slow.toml.

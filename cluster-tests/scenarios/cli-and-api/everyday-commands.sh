@@ -1,7 +1,7 @@
 #!/bin/bash
 # The lists, addresses in place of names, `enable --wait` in a deploy, and `events` for one name and
 # period. A command that waits says so without a terminal, and mistakes get the next step.
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 # runs EXIT HOST ARG…: runs a command. said WORDS: its output matches WORDS (an extended regular
 # expression).

@@ -2,7 +2,7 @@
 # `lvs-agent ipvs` and ipvsadm print the same table and counters, and zero the same counters.
 # `--all` sums the directors' counters. A saved table that is converted to a cluster file and
 # applied is unchanged.
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 RULES="$SCRATCH/rules"
 cat >"$RULES" <<'TABLE'

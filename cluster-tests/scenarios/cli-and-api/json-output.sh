@@ -2,7 +2,7 @@
 # With --json, results, warnings and errors are JSON, and `changed` is true only if something
 # changed. `status` and `explain` show traffic, and take the name of a service or node.
 # lab: -- runs about a hundred commands
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 # run HOST ARG…: runs a command with --json, and sets $CODE. Its output is in $SCRATCH/out and err.
 run() { on "$1" lvs-agent "${@:2}" --json >"$SCRATCH/out" 2>"$SCRATCH/err" </dev/null; CODE=$?; }

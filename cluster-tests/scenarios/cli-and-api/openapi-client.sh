@@ -2,7 +2,7 @@
 # openapi-python-client generates a client from the agent's document without a warning. With a
 # read-only identity, that client calls every read-only route and parses the response.
 # lab: --cluster none --packages /usr/share/doc/python3-venv:python3-venv --beside cluster-tests/openapi/client.sh
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 setting d1 '[api]' 'listen = "127.0.0.1:7443"'
 form-cluster || give_up "no cluster"

@@ -2,7 +2,7 @@
 # Every operation's real requests and responses match the agent's OpenAPI document. An identity's PEM
 # file works in curl, openssl and Python.
 # lab: --cluster none --packages /usr/bin/jsonschema:python3-jsonschema,openssl:openssl -- forms two clusters and calls every route
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 manual=$(readlink -f "$(dirname "$0")/../../../docs/automation.md")
 cd "$SCRATCH" || exit 1

@@ -2,7 +2,7 @@
 # Access control of the remote API, for no identity and for a foreign, revoked, node, read-only and
 # admin identity.
 # lab: --gate --cluster none
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 SERVER=10.0.0.11:7443
 setting d1 '[api]' "listen = \"$SERVER\""

@@ -2,7 +2,7 @@
 # `top` in tmux shows traffic, faults and events live, asks before it drains, enables or switches
 # over, survives its agent, and restores the terminal.
 # lab: --packages tmux:tmux
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 export LC_ALL=C.UTF-8 POLL=0.5
 tmux() { command tmux -S "$SCRATCH/tmux" -f /dev/null "$@"; }

@@ -3,7 +3,7 @@
 # every failing one of 50 services on its first screen, stays usable with 5,000 servers, and says when
 # it is stale. cluster-tests/web/page.test.js has the checks.
 # lab: --cluster none --alone --timeout 900 --packages chromium:chromium --beside cluster-tests/web/browser.sh -- it waits for a browser in real time
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 # in_browser STAGE: has the browser check the page of $viewer, and reports its results.
 in_browser() {

@@ -3,10 +3,10 @@
 # sockets on a server, no routine event breaks more connections than under keepalived with its sync
 # daemon. No command claims more than it did, `status` stays quick, and the guard stays small.
 # lab: --rarely --figures --as-packaged --time real --cluster none --memory 4096 --kernel-arg ip_vs.conn_tab_bits=20 --packages /usr/bin/python3:python3 --timeout 1800 -- it fills the tables twice, and deadlines need real time
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/phases.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
-. "$(dirname "$0")/../lib/sync.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/phases.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib/sync.sh"
 
 # PERCENT scales the site, and 0 leaves it empty. With PEERS=agent no connection may break.
 PERCENT=${PERCENT:-100} PEERS=${PEERS:-keepalived agent} REST_S=${REST_S:-30} CRASHES=${CRASHES:-3}
@@ -14,7 +14,7 @@ PERCENT=${PERCENT:-100} PEERS=${PEERS:-keepalived agent} REST_S=${REST_S:-30} CR
 # SLOW_GUEST=1 leaves r2 and r3 without one, and chooses the slowest timing and fewer requests.
 SLOW_GUEST=${SLOW_GUEST:-0}
 ENTRIES=$((PERCENT * 10000)) ROUTES=$((PERCENT * 2000)) LINKS=$((PERCENT * 10)) SOCKETS=$((PERCENT * 1000))
-TOOL=(/usr/bin/python3 -IS "$(readlink -f "$(dirname "$0")/../lib/busy-site.py")")
+TOOL=(/usr/bin/python3 -IS "$(readlink -f "$(dirname "$0")/../../lib/busy-site.py")")
 EVENTS='crash drain switchover restart power_loss'
 declare -A RESULT=()
 record() { RESULT[$PEER.$1]=$2 && figure "$PEER.$1" "$2"; }

@@ -2,9 +2,9 @@
 # Five directors are the real servers too. Connections to the others, and persistence, survive two
 # power losses of the active one, and one after a switchover.
 # lab: --cluster none --packages nft:nftables
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/services.sh"
-. "$(dirname "$0")/../lib/sync.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/services.sh"
+. "$(dirname "$0")/../../lib/sync.sh"
 
 MACHINES=(d1 d2 r1 r2 r3)
 for host in "${MACHINES[@]}"; do on "$host" sed -i 's/^roles = .*/roles = ["director", "real-server"]/' /etc/lvs-agent/agent.toml; done

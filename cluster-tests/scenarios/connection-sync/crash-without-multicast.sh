@@ -2,10 +2,10 @@
 # By default, open connections and persistence survive a power loss on a network that drops multicast:
 # by DR, NAT, tunnel and mark, for IPv4 and IPv6. No other host or account reads or forges an entry.
 # lab: --both-kernels --packages nft:nftables -- nine services, and four faults one after another
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/open.sh"
-. "$(dirname "$0")/../lib/services.sh"
-. "$(dirname "$0")/../lib/sync.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/open.sh"
+. "$(dirname "$0")/../../lib/services.sh"
+. "$(dirname "$0")/../../lib/sync.sh"
 
 # prepare HOST: its switch port drops multicast, except for neighbour discovery.
 prepare() {

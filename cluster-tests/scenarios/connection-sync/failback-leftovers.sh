@@ -1,7 +1,7 @@
 #!/bin/bash
 # A former holder's socket hangs no client after a failback, although its agent was stopped in between.
 # lab: --cluster none --real-servers 1 --packages /usr/bin/python3:python3
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 for host in d1 d2; do start web-$host on $host web $host 7; done
 printf '%s\n' '[[vip]]' 'name = "web"' 'interface = "eth0"' "addresses = [\"$VIP\"]" \

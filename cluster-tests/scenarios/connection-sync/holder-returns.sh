@@ -2,9 +2,9 @@
 # Without sync, a holder that is back within 3 s loses no connection of a service: with a lease and
 # with VRRP preemption, for IPv4 and IPv6, and also if the directors are the servers.
 # lab: --cluster none --real-servers 1 --both-kernels --packages nft:nftables -- six faults, each with TCP's retransmissions
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/absence.sh"
-. "$(dirname "$0")/../lib/pair.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/absence.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
 
 service() { # GROUP SERVER…
   local host

@@ -2,8 +2,8 @@
 # Directors that are real servers too keep connections when the VIP moves, and a standby never sends
 # a packet back, whatever entries sync has given it.
 # lab: --cluster none --both-kernels --packages nft:nftables -- three moves, and six rounds of connections that must last until they are synced
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/open.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/open.sh"
 
 for host in d1 d2; do set_roles $host 'director", "real-server' && marks $host 10.0.0.102 7; done
 form-cluster "$(dirname "$0")/../../cluster.toml" || give_up "no cluster"

@@ -1,9 +1,9 @@
 #!/bin/bash
 # A switchover keeps a service's connections while another tunnels an IPv6 VIP to IPv4 servers.
 # lab: --both-kernels
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/services.sh"
-. "$(dirname "$0")/../lib/open.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/services.sh"
+. "$(dirname "$0")/../../lib/open.sh"
 
 for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 applied "both services" < <(

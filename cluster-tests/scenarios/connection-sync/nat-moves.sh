@@ -3,9 +3,9 @@
 # afterwards on both directors, and no packet circles between them: with and without source_nat, by
 # port and by mark, by IPv4 and IPv6, with a lease and VRRP.
 # lab: --both-kernels --packages nft:nftables
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/services.sh"
-. "$(dirname "$0")/../lib/open.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/services.sh"
+. "$(dirname "$0")/../../lib/open.sh"
 
 for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 # An IPv6 address becomes local a moment after it is announced. Without any latency, a packet would

@@ -2,8 +2,8 @@
 # Two VIP groups on different directors share a NAT server's port. Open connections survive moves
 # and a failover, also when the server speaks first, and no verdict changes.
 # lab: --both-kernels --packages socat:socat,nft:nftables
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/nat.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/nat.sh"
 
 for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 # Ports 8001 and 8002 push a line when the scenario releases a lock. Only 8001 is in both groups.

@@ -2,8 +2,8 @@
 # Three directors are the real servers too. While the holder withdraws, no call to the VIP fails on
 # the one that succeeds it, nor on the one that only prepares to.
 # lab: --cluster none --real-servers 1 --packages nft:nftables
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/services.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/services.sh"
 
 MACHINES=(d1 d2 r1)
 for host in "${MACHINES[@]}"; do set_roles "$host" 'director", "real-server'; done

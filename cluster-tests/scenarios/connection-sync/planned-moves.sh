@@ -2,8 +2,8 @@
 # With `sync = false`, open connections and persistence survive every planned move: by DR, NAT,
 # tunnel and mark, for IPv4 and IPv6, with leases and VRRP.
 # lab: --both-kernels --packages nft:nftables -- nine moves with up to eight services
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/open.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/open.sh"
 
 for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 more_clients

@@ -2,8 +2,8 @@
 # A VIP returns to a director that still has a closed source NAT entry, and the client has reused
 # that port meanwhile. Its connection is reset at once, by IPv4 and IPv6, with and without sync.
 # lab: --both-kernels
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/services.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/services.sh"
 
 for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 on c sysctl -qw net.ipv4.tcp_max_tw_buckets=0

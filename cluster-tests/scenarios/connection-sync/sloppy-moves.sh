@@ -1,8 +1,8 @@
 #!/bin/bash
 # With `sloppy_tcp`, which any anycast group turns on, a planned move of a round-robin service keeps
 # the connections that opened after the first copy.
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/services.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/services.sh"
 
 expect "the cluster serves at first" wait_until 20 serves
 applied sloppy < <(sed 's/"wlc"/"rr"/' "$LVS_LAB_CLUSTER" && printf '[ipvs.sysctl]\nsloppy_tcp = 1\n')

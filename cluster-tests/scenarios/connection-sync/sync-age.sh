@@ -2,10 +2,10 @@
 # The oldest connection that a power loss breaks, at 20 new connections a second, beside keepalived
 # with lvs_sync_daemon.
 # lab: --rarely --figures --cluster none --timeout 1800 -- the holder loses power and returns six times
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/phases.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
-. "$(dirname "$0")/../lib/sync.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/phases.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib/sync.sh"
 
 # The client opens connections until SIGUSR1. At SIGTERM it prints the age at that first signal, in
 # milliseconds, of the oldest one that no longer echoes.

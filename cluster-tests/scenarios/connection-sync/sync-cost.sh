@@ -2,9 +2,9 @@
 # The active director's CPU time for each new connection at the highest rate of one client, and its
 # wake-ups at rest: with default sync, with multicast as under keepalived, and without sync.
 # lab: --rarely --figures --as-packaged --time real --cluster none --real-servers 1 --memory 2048 --kernel-arg ip_vs.conn_tab_bits=20 --timeout 900 -- virtual time does not count CPU time
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/services.sh"
-. "$(dirname "$0")/../lib/sync.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/services.sh"
+. "$(dirname "$0")/../../lib/sync.sh"
 
 # All hosts share one CPU, and the kernel forwards in the time of the sender. So forwarding is the
 # client's extra time through the VIP, in turns with connections to the server itself.

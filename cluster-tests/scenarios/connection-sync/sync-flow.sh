@@ -2,8 +2,8 @@
 # Multicast sync daemons restart when their interface or a start-up setting changes, and the missed
 # connections are copied afterwards.
 # lab: --both-kernels
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/sync.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/sync.sh"
 
 # sync0 gets IPv6, but no address. Writing a sysctl later, while a sync daemon starts, can stop the
 # clock of a guest that lacks the patch in cluster-tests/kernel/build.

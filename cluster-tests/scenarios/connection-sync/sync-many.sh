@@ -3,10 +3,10 @@
 # switchover. None is reset, the returning director has all of them before it takes the VIP, and a
 # busy connection stalls no longer than it would alone.
 # lab: --rarely --figures --cluster none --memory 6144 --timeout 3600 -- thousands of connections stay open for a minute; the long form has 10,000 for twenty rounds (TIMES=100 for more) and 100,000 for one
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 TIMES=${TIMES:-$(short_or_long 1 20)}
-. "$(dirname "$0")/../lib/phases.sh"
-. "$(dirname "$0")/../lib/sync.sh"
+. "$(dirname "$0")/../../lib/phases.sh"
+. "$(dirname "$0")/../../lib/sync.sh"
 
 # known DIRECTOR: sums the per-server connection counters.
 known() { on "$1" ipvsadm -Ln | awk '$1 == "->" && $4 ~ /^[0-9]+$/ { count += $5 + $6 } END { print count + 0 }'; }

@@ -2,8 +2,8 @@
 # Default sync stays off, with a note, beside whatever it could harm, and returns when that is gone.
 # `sync = false` and a cluster without services run none of it.
 # lab: --packages nft:nftables
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/sync.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/sync.sh"
 
 note() { status d2 '[.conditions[] | select(.code == "sync_off") | .message] | join("; ")'; }
 is_untouched() { ! on "$1" ipvsadm -L --daemon | grep -q mcast=lo && [ "$(on "$1" sysctl -n net.ipv4.vs.sync_refresh_period)" = 0 ]; }

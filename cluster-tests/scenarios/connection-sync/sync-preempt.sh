@@ -2,8 +2,8 @@
 # With multicast sync, a returning director preempts a VRRP VIP and a leased VIP only after it has
 # resynced their connections, so idle connections survive.
 # lab: -- a connection to each VIP is idle for 30 s while the director returns
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/sync.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/sync.sh"
 
 BEST=10.0.0.101
 {

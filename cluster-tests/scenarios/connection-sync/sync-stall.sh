@@ -3,10 +3,10 @@
 # default sync and the fast profile. The long form also measures keepalived, with and without
 # lvs_sync_daemon.
 # lab: --rarely --figures --cluster none --timeout 1800 -- the holder loses power and returns three times, or twenty in the long form
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/phases.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
-. "$(dirname "$0")/../lib/sync.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/phases.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib/sync.sh"
 
 # stall_of NAME: closes the connection and records its longest stall.
 stall_of() {

@@ -2,8 +2,8 @@
 # With multicast sync, connections survive VIP moves. The holder loses power, returns, resyncs all
 # connections including idle ones, and takes the VIP again. A partitioned director resyncs too.
 # lab: --both-kernels -- one connection is idle for 50 s while the VIP moves twice, and another for 25 s
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/sync.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/sync.sh"
 
 has_daemons() { [ "$(on "$1" ipvsadm -L --daemon | cut -d, -f1-2 | sort | tr '\n' ' ')" = "backup sync daemon (mcast=eth0, syncid=1 master sync daemon (mcast=eth0, syncid=1 " ]; }
 

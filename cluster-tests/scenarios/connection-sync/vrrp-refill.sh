@@ -2,9 +2,9 @@
 # A director returns while keepalived with lvs_sync_daemon holds the VIP. It preempts only after the
 # open connections have been synced, so a connection opened meanwhile survives.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
-. "$(dirname "$0")/../lib/vrrp.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib/vrrp.sh"
 
 {
   printf '%s\n' '[vip.vrrp]' 'vrid = 51' 'interval = "200ms"' 'priorities = { d1 = 200 }' >"$SCRATCH/vrrp"

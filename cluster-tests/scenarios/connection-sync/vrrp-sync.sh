@@ -2,9 +2,9 @@
 # IPv4 and IPv6 connections survive a failover from an agent to keepalived with lvs_sync_daemon, and
 # back. Both use the same non-default sync ID, multicast group and port.
 # lab: --ci --cluster none
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
-. "$(dirname "$0")/../lib/vrrp.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib/vrrp.sh"
 
 for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 {

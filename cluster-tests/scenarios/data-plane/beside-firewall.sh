@@ -2,8 +2,8 @@
 # The fence is renewed without nftables transactions under a default-drop firewall. It is restored
 # after a flush or a ruleset reload, and still blocks a dead guard's VIP.
 # lab: --both-kernels --packages nft:nftables,iptables-nft:iptables
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/nftables.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/nftables.sh"
 
 V6=2001:db8::100
 for host in c d1 d2; do add_v6_address $host; done

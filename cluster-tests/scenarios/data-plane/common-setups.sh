@@ -2,8 +2,8 @@
 # The examples of docs/common-setups.md work as the page says. So do the sorry server of
 # docs/server-failures.md, and the standby of docs/databases.md with real PostgreSQL.
 # lab: --cluster none --packages pg_ctlcluster:postgresql -- five examples, and a change of the timing profile
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/manual.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/manual.sh"
 
 POLL=0.5
 

@@ -2,7 +2,7 @@
 # Other programs' routes, links and addresses do not add to the guard's locked memory. Among them,
 # the guard still finds a stray VIP and the interface of a new group.
 # lab: --memory 1024
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 ACTIVE=$(holder) STANDBY=$(other "$(holder)")
 restart() {

@@ -2,7 +2,7 @@
 # Direct routing end to end: 300 requests to three servers succeed with wlc and with rr, and only
 # the holder answers ARP.
 # lab: --gate --both-kernels --real-too
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 director=$(holder)
 cp "$LVS_LAB_CLUSTER" "$SCRATCH/wlc.toml"

@@ -2,8 +2,8 @@
 # Clients are served from the moment that a director can know their service: by IPv6 while its
 # link-local address is tentative, and by source NAT if their UDP flow is older than the service.
 # lab: --packages nft:nftables
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/services.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/services.sh"
 
 for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 # A check or a probe would resolve the server for the clients.

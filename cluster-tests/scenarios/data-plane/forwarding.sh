@@ -2,7 +2,7 @@
 # Each forwarding method carries requests to every server. The kernel settings that it needs are
 # applied on both sides, restored after manual changes, and removed by `leave`.
 # lab: --gate --packages nft:nftables -- six forwarding methods in turn
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 expect "the cluster serves at first" wait_until 20 serves
 on r2 sysctl -qw net.ipv4.conf.all.rp_filter=1

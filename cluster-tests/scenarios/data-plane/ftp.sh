@@ -2,7 +2,7 @@
 # Passive FTP through NAT. A director that needs ip_vs_ftp and lacks it says so. With a mark and
 # persistence in its place, transfers work on both servers, and sessions outlast a switchover.
 # lab: --cluster none --real-servers 2 --packages nft:nftables,vsftpd:vsftpd,/usr/bin/python3:python3
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 chmod a+x "$SCRATCH" && mkdir "$SCRATCH/empty" "$SCRATCH/files" && echo text >"$SCRATCH/files/file"
 printf '%s\n' listen=YES anonymous_enable=YES no_anon_password=YES ftp_username=daemon "anon_root=$SCRATCH/files" \

@@ -3,7 +3,7 @@
 # is exported and survives a worker restart. One more service is rejected with the limit and the
 # count.
 # lab: --time real --cluster none --real-servers 1 --memory 6144 --timeout 900 --rarely -- it installs about 330,000 IPVS entries
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 SERVICES=${SERVICES:-65536} SERVERS=${SERVERS:-4}
 # file SERVICES WEIGHT: services alternate between two addresses. WEIGHT applies to one server of

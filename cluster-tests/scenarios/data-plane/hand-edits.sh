@@ -2,7 +2,7 @@
 # Manual changes to the agent's IPVS entries, the VIP and the configured IPVS settings are reverted
 # within a second, or a few seconds in a large table. A foreign service is left alone.
 # lab: --gate --both-kernels --real-too
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 director=$(holder)
 on "$director" ipvsadm -A -t "10.0.0.99:8080" -s sh

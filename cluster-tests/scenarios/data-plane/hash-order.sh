@@ -2,8 +2,8 @@
 # With sh, mh and dh, both directors map clients alike after isolations, hand edits, drains and
 # reboots, and reordering ends no connection.
 # lab: --both-kernels
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/open.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/open.sh"
 
 more_clients
 order() { on "$1" awk '$1 == "->" && $2 ~ /^0A/ { printf "%s ", substr($2, 7, 2) }' /proc/net/ip_vs; }

@@ -3,7 +3,7 @@
 # advertised by real servers. Without quorum, a director checks that the VIP is unused before it
 # takes it.
 # lab: --gate -- it tests every forwarding method
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 V6=2001:db8::100
 for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done

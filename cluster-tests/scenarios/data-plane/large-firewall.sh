@@ -2,9 +2,9 @@
 # The active director commits no nftables transaction while it holds its VIPs, so listing a large
 # firewall takes as long there as on the standby.
 # lab: --time real --kernel none --cluster none --packages nft:nftables,iptables-nft:iptables
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/phases.sh"
-. "$(dirname "$0")/../lib/nftables.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/phases.sh"
+. "$(dirname "$0")/../../lib/nftables.sh"
 
 for host in d1 d2; do add_v6_address $host; done
 vips_alone | sed "s/\"$VIP\"/&, \"2001:db8::100\"/" >"$SCRATCH/rules.toml"

@@ -2,8 +2,8 @@
 # A program on either director reaches the cluster's services at the VIP, by direct routing, tunnels
 # and both families, also across a rule change and after the VIP has moved.
 # lab: --both-kernels --packages nft:nftables,socat:socat
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/services.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/services.sh"
 
 for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 for host in d1 d2; do on $host sysctl -qw net.ipv4.conf.all.rp_filter=1; done

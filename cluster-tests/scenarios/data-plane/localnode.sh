@@ -2,7 +2,7 @@
 # Two nodes are both director and real server. Both serve clients by direct routing, NAT and tunnel,
 # over IPv4 and IPv6, also while the VIPs move back and forth.
 # lab: --cluster none -- three forwarding methods, with two switchovers each
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 V6=2001:db8::100
 # The checkers need IPv6 to reach the servers.

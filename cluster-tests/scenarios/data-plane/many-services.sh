@@ -2,7 +2,7 @@
 # 1,000 services with ten servers each. Measures the idle CPU time of a director's worker and how
 # soon manual edits are reverted. Restarting the agent under traffic changes nothing in the kernel.
 # lab: --time real --cluster none --real-servers 1 --memory 2048 --timeout 300 -- it installs 10,000 servers
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 SERVICES=1000 SERVERS=10
 {

@@ -3,8 +3,8 @@
 # threshold and flag. Covers TCP, UDP, SCTP and firewall marks, every forwarding method and tunnel
 # type, and IPv4 and IPv6. Prints a table that also shows what this kernel lacks.
 # lab: --rarely --timeout 1200 -- more than a thousand services get twelve connections each
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/spread.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/spread.sh"
 
 WAYS=(dr nat ipip gre gre-full gue gue-full gue-remote) PROTOCOLS=(tcp udp sctp mark)
 # Besides the schedulers: persistence by client, by network and by call, thresholds, and the flags

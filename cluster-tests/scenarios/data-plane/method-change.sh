@@ -2,8 +2,8 @@
 # A server changes between forwarding methods while clients keep sending, by IPv4 and IPv6. Their
 # connections are reset instead of hanging, and new ones work.
 # lab: --both-kernels
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/services.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/services.sh"
 
 for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 TARGETS=("$VIP" "[$V6]")

@@ -2,8 +2,8 @@
 # A director with IPv6 NAT keeps and learns routes from router advertisements on every interface,
 # also on one that appears later, and not where accept_ra is 0.
 # lab: --both-kernels --packages socat:socat
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/services.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/services.sh"
 
 for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 ip netns add router

@@ -2,9 +2,9 @@
 # NAT responses return through the director in both families: with path MTU discovery, from wildcard
 # UDP sockets, from containers, and to the server itself. Direct clients bypass the director.
 # lab: --both-kernels --packages socat:socat,nft:nftables
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/router.sh"
-. "$(dirname "$0")/../lib/nat.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/router.sh"
+. "$(dirname "$0")/../../lib/nat.sh"
 
 router_setup
 for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done

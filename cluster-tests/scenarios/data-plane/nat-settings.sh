@@ -1,7 +1,7 @@
 #!/bin/bash
 # A NAT director that cannot record its sysctls still turns forwarding on. One that cannot turn it on
 # gives up the VIP, and the last such director is reported as critical.
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 RECORD=/var/lib/lvs-agent/former-settings.json SWITCH=/proc/sys/net/ipv4/ip_forward
 sed 's/^forward = .*//; s/^\[\[service\]\]/&\nforward = "nat"/' "$LVS_LAB_CLUSTER" >"$SCRATCH/nat.toml"

@@ -2,9 +2,9 @@
 # The real systemd-networkd and NetworkManager start, restart and reapply their configuration on a
 # director and on real servers. VIPs, routes, rules, devices and sysctls all come back.
 # lab: --host-daemons -- runs two real daemons on three hosts
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/nat.sh"
-. "$(dirname "$0")/../lib/host-daemons.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/nat.sh"
+. "$(dirname "$0")/../../lib/host-daemons.sh"
 
 MANAGED="d1 r1 r2"
 for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done

@@ -1,8 +1,8 @@
 #!/bin/bash
 # A director's calls through NAT succeed at once, also from the ports of its recent health probes.
 # lab: --cluster none --real-servers 1
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/services.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/services.sh"
 
 group "$VIP" >"$SCRATCH/cluster.toml"
 form-cluster "$SCRATCH/cluster.toml" || give_up "no cluster"

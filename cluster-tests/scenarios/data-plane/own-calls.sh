@@ -2,8 +2,8 @@
 # A call to the VIP reaches a server in rotation: from the active director, a standby and a real
 # server that all serve it, with every forwarding method, in and out of rotation. Open calls survive.
 # lab: --both-kernels --cluster none --real-servers 2 --packages nft:nftables
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/services.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/services.sh"
 
 MACHINES=(d1 d2 r1 r2)
 for host in c "${MACHINES[@]}"; do add_v6_address $host && on $host sysctl -qw net.ipv4.conf.all.rp_filter=1; done

@@ -2,9 +2,9 @@
 # The time per packet beside stock IPVS: on a director for DR and NAT at 1,000 and 400,000
 # connections, and on a DR and a NAT server. The overhead is attributed to each hook and to the sockets.
 # lab: --rarely --figures --time real --cluster none --memory 2048 --kernel-arg ip_vs.conn_tab_bits=20 --packages nft:nftables --timeout 1200 -- fills four tables with 400,000 connections each
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/phases.sh"
-. "$(dirname "$0")/../lib/nftables.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/phases.sh"
+. "$(dirname "$0")/../../lib/nftables.sh"
 
 # d1 and r1 run the agent. d2 and r2 have stock tables; r2 shows how much two equal directors
 # differ. r3 is a server without the agent.

@@ -2,9 +2,9 @@
 # In steady state, clients' packets pass only the chains that docs/internals/dataplane.md lists, and
 # no packet socket: on the active director, the standby, a DR server and a NAT server.
 # lab: --both-kernels --packages nft:nftables
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/nat.sh"
-. "$(dirname "$0")/../lib/nftables.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/nat.sh"
+. "$(dirname "$0")/../../lib/nftables.sh"
 
 NODES="d1 d2 r1"
 for host in c $NODES; do add_v6_address $host; done

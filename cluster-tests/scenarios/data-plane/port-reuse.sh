@@ -3,8 +3,8 @@
 # by another server. The same holds for persistent clients and UDP flows. A healthy server keeps its
 # reused ports.
 # lab: --both-kernels
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/spread.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/spread.sh"
 
 director=$(holder)
 URL=http://$VIP/

@@ -3,8 +3,8 @@
 # distributed round robin, or to one server with persistence. Prints a table. Also tests a pool with
 # mixed methods, and IPv4 in IPv6.
 # lab: --timeout 600 -- 39 services get twelve requests each
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/spread.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/spread.sh"
 
 WAY_BACK=10.0.0.101 WAY_BACK_V6=2001:db8::101
 PROTOCOLS=(udp sctp mark) WAYS=(dr nat tun)

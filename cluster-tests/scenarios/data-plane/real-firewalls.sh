@@ -2,9 +2,9 @@
 # The real firewalld runs on d1 and r1, and the real ufw on d2 and r2. The commands that `doctor`
 # prints make direct routing, tunnels, VRRP, sync and NAT work, and finished connections end.
 # lab: --host-daemons --packages socat:socat,iptables-nft:iptables --timeout 600 -- runs two real firewalls on four hosts
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/services.sh"
-. "$(dirname "$0")/../lib/host-daemons.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/services.sh"
+. "$(dirname "$0")/../../lib/host-daemons.sh"
 
 for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 rules() {
@@ -118,7 +118,7 @@ expect "so does source NAT" wait_until 10 on c curl -sf -m 1 -o /dev/null "http:
 
 echo "== The package is removed while a zone names its service"
 SCRIPTS=$(readlink -f "$(dirname "$0")/../../../scripts") SERVICES=/usr/lib/firewalld/services
-on d1 cp -a $SERVICES "$SCRATCH/services" && cp "$SCRIPTS/firewalld/lvs-agent.xml" "$SCRATCH/services"
+on d1 cp -a $SERVICES "$SCRATCH/services" && cp "$SCRIPTS/packaging/firewalld/lvs-agent.xml" "$SCRATCH/services"
 on d1 mount --bind "$SCRATCH/services" $SERVICES
 before_removal() { on d1 sh -ec ". '$SCRIPTS/packaging/lifecycle.sh' && keep_firewalld_service"; }
 before_removal

@@ -1,7 +1,7 @@
 #!/bin/bash
 # The scripts from `lvs-agent realserver-script` set up agentless real servers, are idempotent, and
 # undo everything on stop.
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 expect "the cluster serves at first" wait_until 20 serves
 expect "r3 leaves the cluster" show_output on r3 lvs-agent leave --yes

@@ -1,8 +1,8 @@
 #!/bin/bash
 # Clients get what the recipes for schedulers, a backup server, DNS and sticky sessions promise.
 # lab: --packages unbound:unbound,dig:bind9-dnsutils
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/manual.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/manual.sh"
 
 POLL=0.5
 for n in {201..204}; do on c ip addr add "10.0.0.$n/24" dev eth0; done

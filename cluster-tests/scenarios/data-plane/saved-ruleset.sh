@@ -2,8 +2,8 @@
 # A saved `nft list ruleset` loads again with every table of the agent: at boot, after a flush and
 # on top of the running rules. What a stale copy brings back does not last.
 # lab: --both-kernels --packages nft:nftables
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/nat.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/nat.sh"
 
 NODES="d1 d2 r1 r2"
 for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done

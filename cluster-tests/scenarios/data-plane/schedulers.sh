@@ -2,8 +2,8 @@
 # Every scheduler distributes requests and open connections as expected, with every forwarding
 # method and for IPv4 and IPv6. Prints a table. Also tests connection thresholds.
 # lab: --timeout 600 -- 140 services get twelve requests each, and it waits for connections to expire
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/spread.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/spread.sh"
 
 WAYS=(dr nat ipip gre gue)
 for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done

@@ -2,7 +2,7 @@
 # The kernel's IPVS selftest (tools/testing/selftests/net/netfilter/ipvs.sh) with `lvs-agent apply`
 # in place of ipvsadm: a client sends 32 bytes by direct routing, NAT and tunnel.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 # The selftest's topology: client, director and real server share one network, and the director
 # forwards over a second one to the server. The VIP is in neither, and the client routes it through

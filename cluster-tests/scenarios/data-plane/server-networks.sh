@@ -2,9 +2,9 @@
 # Real servers with a strict rp_filter and their default route on a second interface serve far
 # clients, and a container gets long uploads by tunnel without ICMP, and outlives Docker's proxy.
 # lab: --both-kernels --packages nft:nftables,socat:socat
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/services.sh"
-. "$(dirname "$0")/../lib/router.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/services.sh"
+. "$(dirname "$0")/../../lib/router.sh"
 
 router_setup
 ip netns add container

@@ -3,8 +3,8 @@
 # both families, behind a stateful firewall, while it gets the VIP, and across a switchover and a
 # failover.
 # lab: --both-kernels --packages nft:nftables,socat:socat
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/services.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/services.sh"
 
 for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 on r1 sysctl -qw net.ipv4.conf.all.rp_filter=1

@@ -3,7 +3,7 @@
 # flushed VIP, a link flap and a new interface. `leave` restores its whole network state. When
 # module files are missing, it serves with the loaded modules and `plan` names them.
 # lab: --cluster none --timeout 900 -- five forwarding methods with five disturbances each
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 V6=2001:db8::100
 for host in c d1 d2 r2; do add_v6_address $host; done

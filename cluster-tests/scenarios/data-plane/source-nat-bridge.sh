@@ -2,8 +2,8 @@
 # `plan` and `apply` refuse source NAT on a bridge that calls the firewall, and name the sysctl.
 # `validate` notes a service without a check.
 # lab: --cluster none --real-servers 1
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/changes.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/changes.sh"
 
 SYSCTL=net.bridge.bridge-nf-call-iptables
 on d1 sh -ec "ip addr flush dev eth0 && ip link set eth0 down && ip link set eth0 name port

@@ -3,8 +3,8 @@
 # a stateful firewall, reused ports do not wait, and plain NAT to the same server and port keeps the
 # client's address. Without such a firewall, the others also survive a full conntrack table.
 # lab: --alone --both-kernels --packages nft:nftables,socat:socat
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/services.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/services.sh"
 
 for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 on r1 socat TCP6-LISTEN:9000,fork,reuseaddr SYSTEM:'echo $SOCAT_PEERADDR' >/dev/null 2>&1 &

@@ -2,8 +2,8 @@
 # No forwarding method leaves a trace in /proc/sys/net of a director or a real server: not after the
 # service is removed, and not after withdraw or leave.
 # lab: --cluster none --both-kernels -- seven forwarding methods, one after the other
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/services.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/services.sh"
 
 hosts=(d1 d2 r1 r2)
 for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done

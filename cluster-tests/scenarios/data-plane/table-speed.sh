@@ -4,9 +4,9 @@
 # director, since the guest has one CPU. Each table is loaded three times; the long form loads it
 # five times and adds 44,000 services.
 # lab: --rarely --figures --as-packaged --time real --cluster none --real-servers 1 --memory 3072 --timeout 1200 -- it loads tables of 10,000 servers, which is slow with ipvsadm
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 TIMES=${TIMES:-$(short_or_long 3 5)}
-. "$(dirname "$0")/../lib/phases.sh"
+. "$(dirname "$0")/../../lib/phases.sh"
 
 # file SERVICES SERVERS: SERVICES services with SERVERS servers each. With one server, it uses a
 # single service with a port range.

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Tunnels without a default kernel device: IPv4 in IPv6 by IPIP and GUE, and GRE with checksums. The
 # agent creates a device on each real server, restores it when deleted, and removes it afterwards.
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 for host in d1 d2 r1 r2 r3; do add_v6_address $host; done
 expect "the cluster serves at first" wait_until 20 serves

@@ -2,8 +2,8 @@
 # With the directors' service interface in a VRF, every forwarding method serves both families and a
 # virtual MAC works, while programs outside the VRF still cannot reach into it.
 # lab: --cluster none --both-kernels
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/services.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/services.sh"
 
 INNER=10.0.1.100
 SERVICE_ADDRESSES="\"$INNER\", \"$V6\""

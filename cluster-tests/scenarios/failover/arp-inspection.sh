@@ -3,8 +3,8 @@
 # A switch that drops ARP from 0.0.0.0 causes no second holder, and frames of other VLANs do not
 # hide a dead network. With `arp_limit`, many VIPs keep to the limit too.
 # lab: --cluster none --real-servers 1 --packages nft:nftables -- it plays a dozen faults in turn
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/arp.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/arp.sh"
 
 SECOND=10.0.0.101
 group() { printf '[[vip]]\nname = "%s"\naddresses = ["%s"]\ninterface = "eth0"\n' "$1" "$2"; }

@@ -3,8 +3,8 @@
 # A router with proxy ARP is not taken for a holder. `plan` reports the VIPs that the limit keeps it
 # from probing.
 # lab: --cluster none --real-servers 1 -- it waits for seven failovers
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/arp.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/arp.sh"
 
 group() { printf '[[vip]]\nname = "%s"\naddresses = ["%s"]\ninterface = "eth0"\n' "$1" "$2"; }
 by_vrrp() { group web "$VIP" && printf '[vip.vrrp]\nvrid = 51\ninterval = "100ms"\npriorities = { d1 = 150, d2 = 100 }\n'; }

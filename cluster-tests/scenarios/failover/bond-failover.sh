@@ -3,8 +3,8 @@
 # all connections survive: a group with source NAT stays, and one with direct routing may move.
 # A crash still causes a failover.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/services.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/services.sh"
 
 # The directors' addresses are on a bridge above the bond, as on a hypervisor.
 for host in d1 d2; do

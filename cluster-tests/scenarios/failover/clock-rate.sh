@@ -2,7 +2,7 @@
 # A director whose clock runs 5% slow hands over its VIP and takes none. A voter whose clock runs 5%
 # fast grants no lease. Status names both, and both recover once their clocks are right.
 # lab: --rarely -- five clock comparisons of ten seconds each
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 five_voters
 
 # skew HOST PERMILLE SECONDS: returns once the clock is skewed.

@@ -2,7 +2,7 @@
 # The holder is partitioned from all hosts, then reconnected. It releases the VIP, two MACs never
 # answer during the partition, and its return causes no long outage.
 # lab: --gate --real-too
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 first=$(holder)
 second=$(other "$first")

@@ -2,8 +2,8 @@
 # Links between five voters are cut in many topologies. There are never two holders, the VIP is held
 # whenever a director reaches a majority, and `apply` works again.
 # lab: --figures --cluster none --real-servers 5 --timeout 600 -- a dozen partitions, each observed for five seconds
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/phases.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/phases.sh"
 
 VOTERS=(d1 d2 r1 r2 r3)
 # Two agentless servers carry the traffic, so a partition affects the client only through the VIP.

@@ -1,7 +1,7 @@
 #!/bin/bash
 # A VIP on a separate interface leaves a director whose link is set down or loses carrier, and never
 # moves to a director whose link is down.
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 # A second LAN for the directors and the client. Servers reply to the client over the first.
 SECOND=10.0.1.100

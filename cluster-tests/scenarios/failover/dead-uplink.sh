@@ -2,7 +2,7 @@
 # The VIP is on a bridge that keeps its carrier when its uplink dies, and the cluster has a network of
 # its own. The director then reaches nobody there, and hands the VIP over without a track.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 # The VIP's network is a second LAN. A guest's port keeps each director's bridge up.
 on c ip link add front type bridge

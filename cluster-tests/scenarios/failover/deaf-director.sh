@@ -2,7 +2,7 @@
 # A director that can send but not receive never claims the VIP, and gives up one that it holds. A
 # lone director still claims it when the only other host is a client that it does not know.
 # lab: --cluster none -- it waits out three faults and a reboot
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 V6=2001:db8::100
 deafen() { local host && for host in c d1 d2 r1; do [ $host = "$1" ] || cut --one-way $host "$1"; done; }

@@ -2,8 +2,8 @@
 # Both directors are partitioned from all agents including each other, then only from the other
 # agents. The holder keeps the VIP in fallback mode.
 # lab: --cluster none --real-servers 6 -- nine agents run
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/agents-lan.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/agents-lan.sh"
 
 agents_lan || give_up "no cluster on a network of its own"
 without_agents_network alone 0 d1 d2

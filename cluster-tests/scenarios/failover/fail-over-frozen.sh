@@ -2,8 +2,8 @@
 # The holder's guard and worker are both killed, or stopped and resumed, with the fast and lan
 # profiles. Measures the outage and checks that only one machine answers ARP.
 # lab: --figures --cluster none --timeout 300 -- the cluster is restored after each fault
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/phases.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/phases.sh"
 
 # hit NAME N PERIOD_MS SIGNAL PID…: signals the processes, and records the outage and the ARP
 # replies (sampled every 2 ms).

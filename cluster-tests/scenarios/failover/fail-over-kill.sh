@@ -2,9 +2,9 @@
 # `kill -9` of the holder's worker fails no request and moves no VIP. Measures the outage after
 # `kill -9` of the guard, and of keepalived's VRRP child.
 # lab: --figures --cluster none --timeout 300
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/phases.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/phases.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
 
 for setting in default 50ms; do
   keepalived_as $setting

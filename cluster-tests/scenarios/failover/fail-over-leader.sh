@@ -2,8 +2,8 @@
 # The Raft leader loses power. Clients notice only if it also holds the VIP, and then the outage is
 # no longer than for any other holder.
 # lab: --figures --cluster none --timeout 300
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/phases.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/phases.sh"
 
 leader() { status d1 '.cluster.leader // ""'; }
 # leader_is holder|other: makes d2 the leader, with or without the VIP. A stopping leader hands over

@@ -2,10 +2,10 @@
 # Outage for a client behind a router, whose ARP cache matters, when the holder loses power. Covers
 # the fast and lan profiles and keepalived.
 # lab: --figures --cluster none --timeout 300
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/phases.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
-. "$(dirname "$0")/../lib/router.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/phases.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib/router.sh"
 
 PROBE=(ip netns exec far probe http "http://$VIP/")
 router_setup

@@ -2,9 +2,9 @@
 # Outage when the holder loses power: minimum, median and maximum over shifted renewal phases, with
 # the fast and lan profiles. The long form also measures keepalived.
 # lab: --cluster none --timeout 900 -- the long form powers a director off 80 times
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/phases.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/phases.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
 
 if [ -n "${LVS_LONG:-}" ]; then
   keepalived_as default

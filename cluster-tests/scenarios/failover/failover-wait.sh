@@ -3,8 +3,8 @@
 # runs, although tracks that ping fail meanwhile. After a power loss they move within 3 s, and a
 # group with forwarded connections at once. A crashed program moves them without the wait.
 # lab: --cluster none --real-servers 1 -- it plays seven faults, each with TCP's retransmissions
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/absence.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/absence.sh"
 
 chmod 755 "$SCRATCH" && install -m 666 /dev/null "$SCRATCH/hooks"
 for host in c d1 d2 r1; do add_v6_address $host; done

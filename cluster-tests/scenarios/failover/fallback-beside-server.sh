@@ -2,8 +2,8 @@
 # A machine that answers ARP for the VIP beside its holder does not keep the other director from taking
 # over in fallback mode.
 # lab: --cluster none --real-servers 1
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/pair.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
 
 has_vip() { on "$1" ip -o addr show dev eth0 | grep -q " $VIP/"; }
 

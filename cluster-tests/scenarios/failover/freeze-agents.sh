@@ -2,7 +2,7 @@
 # The holder's guard, worker or both are stopped with SIGSTOP for 10 s. Two MACs never answer ARP,
 # and the outage is at most one lease.
 # lab:
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 # frozen PROCESS…: stops these processes of the holder for 10 s.
 frozen() {

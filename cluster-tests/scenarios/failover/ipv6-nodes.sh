@@ -3,7 +3,7 @@
 # connections survive with an IPv6 sync group and with the default IPv4 group. `verify` passes, and
 # a node with an IPv4 address is rejected.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 V6=2001:db8::100
 v6() { echo "2001:db8::$(address "$1" | sed 's/.*[.]//')"; }

@@ -2,7 +2,7 @@
 # `kill -9` of the holder's guard and worker: two MACs never answer ARP, the outage is short, and
 # the VIP stays on the other director.
 # lab: --gate --real-too
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 # In real time the sampler cannot keep up with 2 ms.
 every=2

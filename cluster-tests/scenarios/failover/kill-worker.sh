@@ -2,7 +2,7 @@
 # `kill -9` of the holder's worker: no request fails, the VIP does not move, and the guard starts a
 # new worker.
 # lab: --gate --real-too
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 director=$(holder)
 worker() { agent-pids "$director" | awk '$1 == "worker" { print $2; exit }'; }

@@ -3,9 +3,9 @@
 # long form) with the fast and lan profiles. The check is skipped if the whole machine paused for
 # longer than a holder tolerates.
 # lab: --figures --kernel none --time real --cluster none --timeout 1800 -- it watches for failovers that must not happen
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/phases.sh"
-. "$(dirname "$0")/../lib/groups.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/phases.sh"
+. "$(dirname "$0")/../../lib/groups.sh"
 
 SPINNERS=()
 spin() { local n && for ((n = 0; n < 8; n++)); do sh -c 'while :; do :; done' & SPINNERS+=($!); done; }

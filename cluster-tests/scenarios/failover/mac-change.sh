@@ -2,9 +2,9 @@
 # The active director changes its MAC address and later returns to the first, as a bond does. It
 # announces the VIPs, and NAT clients behind a router keep their connections in both families.
 # lab: --packages nft:nftables
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/router.sh"
-. "$(dirname "$0")/../lib/nat.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/router.sh"
+. "$(dirname "$0")/../../lib/nat.sh"
 
 router_setup
 for host in d1 d2 r1 r2 r3; do add_v6_address $host && on $host ip route add 2001:db8:f::/64 via 2001:db8::1; done

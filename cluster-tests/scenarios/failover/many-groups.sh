@@ -2,9 +2,9 @@
 # One of three directors loses power with 20 VIP groups of four addresses (200 in the long form).
 # Measures when its first and last address are announced again, compared with one group.
 # lab: --figures --cluster none --timeout 600 -- three directors renew the leases of 20 groups, thousands of datagrams a second
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/phases.sh"
-. "$(dirname "$0")/../lib/groups.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/phases.sh"
+. "$(dirname "$0")/../../lib/groups.sh"
 
 # Prints the director with the most addresses.
 busiest() { local host && for host in "${DIRECTORS[@]}"; do echo "$(held_by "$host" | wc -l) $host"; done | sort -n | tail -n 1 | sed 's/.* //'; }

@@ -3,8 +3,8 @@
 # and page no more often than under keepalived. One VIP has direct routing, source NAT and a program
 # on the director. The long form plays every level, also in a pair.
 # lab: --cluster none --timeout 1500 -- the long form plays 20 events on each of four setups
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
 
 read -ra EVENTS <<<"$(short_or_long "gap:0.5 outage:2 pause:2 jitter:200" "$(echo {gap,outage,pause}:{0.1,0.3,0.5,1,2} loss:{1,5} jitter:{50,100,200})")"
 MACHINES=(d1 d2 r1 r2)

@@ -2,7 +2,7 @@
 # The holder loses power: the VIP fails over with an outage of at most 500 ms, and no request fails
 # afterwards.
 # lab: --gate --real-too
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 first=$(holder)
 second=$(other "$first")

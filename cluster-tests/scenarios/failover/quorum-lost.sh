@@ -3,8 +3,8 @@
 # fallback mode, and regains the lease without a move when they return. With
 # on_quorum_loss = "release" the VIP is dropped.
 # lab: --gate --real-servers 4 -- the quorum is lost and regained twice
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/majority.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/majority.sh"
 
 mode() { status "$1" '.vips[0].mode'; }
 mode_is() { [ "$(mode "$1")" = "$2" ]; }

@@ -1,7 +1,7 @@
 #!/bin/bash
 # The third voter has missed a new VIP group, and refuses its lease. When a director dies, the other
 # holds that group in fallback mode, as it would beside a dead voter.
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 NEW=10.0.0.101
 voter=$(status d1 '.cluster.voters[]' | grep '^r')

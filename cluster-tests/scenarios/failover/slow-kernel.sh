@@ -3,7 +3,7 @@
 # and nftables requests: first on the holder, then on a voter that the quorum needs. No VIP moves,
 # and no request fails.
 # lab:
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 OTHER=10.0.0.101
 # Add a second VIP group for the other director, so that its guard also makes kernel requests.

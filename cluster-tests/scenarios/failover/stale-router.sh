@@ -1,8 +1,8 @@
 #!/bin/bash
 # A router that caches ARP for hours and missed a failover reaches the new holder within seconds of
 # reconnecting. A router with a wrong static entry is named in status.
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/router.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/router.sh"
 
 expect "the cluster serves at first" wait_until 20 serves
 router_setup

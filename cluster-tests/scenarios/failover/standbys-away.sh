@@ -2,7 +2,7 @@
 # The active director keeps a leased and a VRRP address, with their connections, while the two others
 # pause or reboot together, and while all three pause. If it alone loses the cluster network, it yields.
 # lab: --cluster none --real-servers 1 --packages nft:nftables
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 set_roles r1 director
 cat >"$SCRATCH/cluster.toml" <<END

@@ -2,7 +2,7 @@
 # `timing` changes the profile of a running cluster in both directions, without a failed request or a
 # second holder, and the new lease is in effect afterwards.
 # lab: -- two changes of half a minute each
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 runs() { local host && for host in d1 d2 r1 r2 r3; do [ "$(on $host lvs-agent timing --json 2>/dev/null | jq -r .running)" = "$1" ] || return; done; }
 changes_to() {

@@ -1,7 +1,7 @@
 #!/bin/bash
 # No worker can start on any node for up to a minute, which is longer than the guards' grace period.
 # No request fails, and no VIP moves.
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 log=/var/lib/lvs-agent/raft.redb
 first=$(holder)

@@ -2,7 +2,7 @@
 # The maximum number of checked servers fails at once, then recovers. Measures how soon the verdicts
 # are committed and reach IPVS, and checks that the Raft leader does not change.
 # lab: --cluster none --memory 3072 --timeout 1800 --rarely -- three checkers probe 16,000 servers every second
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 # All servers are addresses routed to r1, which runs no agent. They are outside the directors'
 # subnets, so no director probes the NAT return path.

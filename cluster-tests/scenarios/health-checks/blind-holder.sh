@@ -2,7 +2,7 @@
 # Only the active director loses its path to all servers, or to two of three. It keeps them in
 # rotation and hands the VIP to a director that reaches them.
 # lab: -- fitness changes once a second, and falls and recovers twice
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 nobody_is_up() { [ "$(status "$1" 'any(.services[0].servers[]; .verdict == "up")')" = false ]; }
 

@@ -1,8 +1,8 @@
 #!/bin/bash
 # Several check types run in a cluster. Each passes on healthy servers and gives the reason when it
 # fails. A UDP server that exits is out of rotation at once.
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/spread.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/spread.sh"
 
 expect "the cluster serves" wait_until 20 serves
 verdicts() { [ "$(status d1 "[.services[0].servers[] | select(.verdict == \"$1\")] | length")" = 3 ]; }

@@ -2,8 +2,8 @@
 # `lvs-agent check` runs 35 check variants against thirteen Debian servers and MySQL 8.4: healthy,
 # port closed, wrong response, untrusted CA, hung and slow. Each gives the right result and reason.
 # lab: --rarely --kernel none --time real --cluster none --real-servers 1 --mysql --packages nginx:nginx,unbound:unbound,postfix:postfix,/usr/lib/dovecot/imap:dovecot-imapd,/usr/lib/dovecot/pop3:dovecot-pop3d,slapd:slapd,freeradius:freeradius,redis-server:redis-server,pg_ctlcluster:postgresql,mariadbd:mariadb-server,vsftpd:vsftpd,kamailio:kamailio,leafnode:leafnode,etcd:etcd-server,openssl:openssl -- thirteen servers are installed from Debian
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/real-servers.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/real-servers.sh"
 
 crash-web r1
 servers_start || give_up "the servers do not start: $SERVER_LOG reports why"

@@ -2,7 +2,7 @@
 # HTTP and TLS checks pass on servers that curl accepts: P-521, X.509 v1, SNI by `host`, the PROXY
 # protocol, redirects. Forged chains fail, and a missing suite is named.
 # lab: --kernel none --time real --cluster none --real-servers 1 --packages nginx:nginx,openssl:openssl
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 cd "$SCRATCH" || exit 98
 crash-web r1

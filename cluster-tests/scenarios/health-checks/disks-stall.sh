@@ -2,7 +2,7 @@
 # While every disk and log file stalls for a minute, failed servers leave, a recovered one returns,
 # and the VIP fails over. No worker is restarted, and the events reach the disk afterwards.
 # lab: --packages strace:strace -- the disks stall for a minute
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 CALLS=write,writev,pwrite64,fsync,fdatasync,ftruncate,rename,renameat,renameat2,unlink,unlinkat
 tracers=()

@@ -3,9 +3,9 @@
 # and UDP. Its TCP connections last while its machine lives, survive a few seconds of silence, and
 # are reset when the machine is gone. A former primary loses them at once.
 # lab: --packages nft:nftables -- six services, and four faults that each take seconds
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/spread.sh"
-. "$(dirname "$0")/../lib/vip-probe.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/spread.sh"
+. "$(dirname "$0")/../../lib/vip-probe.sh"
 
 # The checked port is not the one that clients use, like a readiness URL.
 READY='check = { type = "http", port = 9000 }'

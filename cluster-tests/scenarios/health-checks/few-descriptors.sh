@@ -2,7 +2,7 @@
 # More servers are silent than the agent may open files. Their probes leave descriptors for Raft and
 # the admin socket.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 ulimit -n 256
 {

@@ -2,7 +2,7 @@
 # A web server that flaps every two seconds causes at most four IPVS changes a minute. `explain`
 # shows why it is held back, and it returns once it is stable.
 # lab: -- it waits for the hold time to pass
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 expect "the cluster serves at first" wait_until 20 serves
 # edges SECONDS: counts how often r1 enters or leaves rotation on d1.

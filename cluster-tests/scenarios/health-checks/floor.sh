@@ -3,7 +3,7 @@
 # them, or the sorry server answers, which may be the director itself. The sorry server also takes
 # over below `quorum`. With `inhibit`, a failed server stays with weight 0.
 # lab: -- the pool fails and recovers many times
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 expect "the cluster serves" wait_until 20 serves
 # pool PORT KEYS SERVERS: applies a service whose servers are checked on PORT.

@@ -3,9 +3,9 @@
 # knows them as busy. Hardly more requests then fail than with a check that accepts 503. A server
 # whose check keeps saying 503 leaves nevertheless.
 # lab: --cluster none --real-servers 1 --packages /usr/bin/python3:python3
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
-LIB=$(dirname "$0")/../lib
+LIB=$(dirname "$0")/../../lib
 PYTHON=(/usr/bin/python3 -I -S)
 CHECKED=1000 TOLERANT=2000
 

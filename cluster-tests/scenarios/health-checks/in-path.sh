@@ -4,7 +4,7 @@
 # repaired. Covers TCP, UDP, IPv6, and IPIP, GRE and GUE tunnels. A server without a NAT return path
 # stays in rotation, and `status` names it.
 # lab: --cluster none -- it breaks the VIP on the servers in many ways in turn
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 V6=2001:db8::100
 for host in d1 d2 r1 r2 r3; do add_v6_address $host; done

@@ -2,7 +2,7 @@
 # Measures how soon a failed real server is out of IPVS on both directors, and how many of 50
 # requests a second fail. Covers a web server crash and a power loss, with and without an agent.
 # lab: --timeout 3600 -- the long form repeats everything twenty times
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 RUNS=$(short_or_long 1 20)
 silence() { power-off "$1"; }

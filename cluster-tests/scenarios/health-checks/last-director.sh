@@ -2,7 +2,7 @@
 # Of two directors with agentless servers, the survivor follows the servers' health within 10 s,
 # whichever director died.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 for server in r1 r2 r3; do
   on $server sysctl -qw net.ipv4.conf.all.arp_ignore=1 net.ipv4.conf.all.arp_announce=2

@@ -2,8 +2,8 @@
 # Without a Raft leader no verdict can be committed. Directors then use the results of the checkers
 # that they can reach, and nothing changes when a leader returns.
 # lab: --real-servers 4 -- it watches the pools for twenty seconds
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/majority.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/majority.sh"
 
 add_r4
 

@@ -3,7 +3,7 @@
 # ejects no server, and a lossy holder rarely does. A checker that alone fails
 # all its probes abstains, reports why, and votes again after recovery.
 # lab: --timeout 600 -- it observes several faults in turn, each for some seconds
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 expect "the cluster serves" wait_until 20 serves
 first=$(holder)

@@ -7,8 +7,8 @@
 #
 # To run a part: EVENTS="crash pause" SCHEDULERS=rr METHODS=nat scripts/lab scenario ordinary-day
 # The events are in lib/ordinary-day/events.sh. clients.log in $LVS_LAB_OUT has the details.
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/ordinary-day/day.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/ordinary-day/day.sh"
 
 prepare_day
 play_day agentless usual

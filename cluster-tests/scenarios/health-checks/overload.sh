@@ -3,10 +3,10 @@
 # than under keepalived with a timeout of 3 s, and every server is back 15 s later. One slow server
 # beside an idle one still leaves. The long form adds pools of ten servers.
 # lab: --cluster none --real-servers 1 --timeout 900 --packages /usr/bin/python3:python3 -- two balancers carry the peaks in turn
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
 
-LIB=$(dirname "$0")/../lib
+LIB=$(dirname "$0")/../../lib
 PYTHON=(/usr/bin/python3 -I -S)
 # Both peaks leave a queue of up to 2 s, so keepalived takes no server out.
 declare -A PEAK_S=([105]=16 [133]=5)

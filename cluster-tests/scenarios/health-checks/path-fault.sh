@@ -2,7 +2,7 @@
 # One director loses its path to r1. r1 stays up for the cluster, and that director stops using it
 # after three seconds.
 # lab: --gate --real-too
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 director=$(holder)
 partner=$(other "$director")

@@ -1,8 +1,8 @@
 #!/bin/bash
 # With the recipe of docs/databases.md, writers follow a switchover of real Patroni and PostgreSQL.
 # lab: --packages pg_ctlcluster:postgresql,patroni:patroni,/usr/lib/python3/dist-packages/pysyncobj:python3-pysyncobj
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/manual.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/manual.sh"
 
 POLL=1
 BIN=$(printf '%s\n' /usr/lib/postgresql/*/bin | sort -V | tail -n 1)

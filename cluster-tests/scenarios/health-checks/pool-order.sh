@@ -2,8 +2,8 @@
 # Servers that fail their check get no clients beside one that passes. A reserve serves only while no
 # other server is healthy. Each address family is judged alone, and an unused server is never OK.
 # lab: -- four configurations, and a pool that fails in each
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/vip-probe.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/vip-probe.sh"
 
 READY='check = { type = "http", port = 9000 }'
 CLIENTS=$(echo 10.0.0.{200..211})

@@ -2,8 +2,8 @@
 # Two directors and three witnesses check 200 agentless servers (5,000 with --long) every second.
 # Counts the checks and path probes that reach each server, also when two services share it.
 # lab: --rarely --cluster none --real-servers 4 --memory 2048 --timeout 1800 -- five agents send 1,000 probes a second, or 25,000 with --long
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/many-servers.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/many-servers.sh"
 
 # All checkers together send at most five probes per interval (docs/server-failures.md).
 BUDGET=5 SPAN=$(short_or_long 10 2)

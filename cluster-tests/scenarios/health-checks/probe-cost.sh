@@ -2,8 +2,8 @@
 # A director's CPU time and memory for checking 200 agentless servers (5,000 with --long), with and
 # without the path probe. keepalived checks the same servers at the same time.
 # lab: --rarely --as-packaged --time real --cluster none --real-servers 4 --timeout 900 -- it measures CPU time three times
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/many-servers.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/many-servers.sh"
 
 # The long form uses a longer interval, because the guest's one CPU opens only about 1,500
 # connections a second.

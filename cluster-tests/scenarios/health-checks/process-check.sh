@@ -1,7 +1,7 @@
 #!/bin/bash
 # A process check, watched by the agent on each real server. When the process exits, the server
 # leaves both kernels at once and stays down across an agent restart. A new process brings it back.
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 # Each host has its own /run/lvs-agent.
 PIDFILE=/run/lvs-agent/shop.pid

@@ -2,8 +2,8 @@
 # A web server's crash fails no new connection, with each forwarding method, in both address families
 # and for sticky clients. Refusals that cannot be avoided, and those of health checks, come at once.
 # lab: --both-kernels --packages nft:nftables -- nine crashes, four of them under requests to eight addresses
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/nat.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/nat.sh"
 
 for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 # service NAME NUMBER LINE…: a VIP group and its service on r1, r2 and r3, in both families.

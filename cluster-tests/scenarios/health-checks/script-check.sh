@@ -3,7 +3,7 @@
 # timeout, and survive a worker restart. Unsafe scripts are not run. A checker that cannot run its
 # script is named, and the others decide, even if only one is left.
 # lab: --cluster none -- every probe starts a script
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 # $BOARD/SERVER controls the script's behaviour for a server. The script records its environment in
 # $BOARD.

@@ -1,6 +1,6 @@
 #!/bin/bash
 # A server that passes its checks, but has no route back to the clients, is named.
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 wait_until 20 serves || give_up "the cluster does not serve"
 sed '/^scheduler/d; /^port = 80/a scheduler = "rr"' "$LVS_LAB_CLUSTER" | on d1 lvs-agent apply --wait - || give_up "the file is refused"

@@ -2,7 +2,7 @@
 # 2,000 servers do not respond, so each checker has about that many probes waiting for their
 # timeout. Measures how soon another agentless server is ejected when its web server crashes.
 # lab: --memory 2048 --timeout 1800 --rarely -- three checkers probe 2,000 servers continuously
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 # Their addresses are routed to r1, which drops the packets.
 SILENT=2000 RUNS=5

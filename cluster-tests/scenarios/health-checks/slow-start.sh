@@ -2,7 +2,7 @@
 # A recovered server starts with a small share of new connections and reaches its full weight after
 # `slow_start`, on both directors. A failover lowers no weight, and an agent restart does not skip
 # the ramp.
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 expect "the cluster serves" wait_until 20 serves
 sed 's/^scheduler = .*/&\nslow_start = "20s"/' "$LVS_LAB_CLUSTER" >"$SCRATCH/slow.toml"

@@ -2,8 +2,8 @@
 # A replaced primary gets no clients, also from its own machine, through a stall and a crash of its
 # successor and a restart of all directors, until it is a standby or an operator overrides that.
 # lab: --cluster none --real-servers 2 --packages redis-server:redis-server
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/redis.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/redis.sh"
 
 POLL=0.25
 redis r1 && redis r2 r1

@@ -2,8 +2,8 @@
 # One director and then both share a CPU quota of 10% with a busy loop. No VIP moves, no healthy server
 # leaves, and nothing is critical. A server that crashes still leaves. keepalived gets the same first.
 # lab: --time real --cluster none --timeout 600 -- virtual time does not count CPU time
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
 
 CGROUPS=$SCRATCH/cgroups
 mkdir "$CGROUPS" && mount -t cgroup2 cgroup "$CGROUPS" && echo +cpu >"$CGROUPS/cgroup.subtree_control"

@@ -2,7 +2,7 @@
 # While the workers of one or both directors get hardly any CPU time, no VIP moves, no healthy server
 # leaves, and the only condition names the cause. A server that dies meanwhile still leaves.
 # lab: -- it watches for some time
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 # starve HOST: its worker runs for 10 ms after each stop of 0.3 to 0.9 s, until `feed`.
 stop_and_go() {

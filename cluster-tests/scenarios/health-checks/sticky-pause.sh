@@ -2,8 +2,8 @@
 # Sticky clients stay on a server that pauses for 3 s, also while another server is down, and when only
 # the active director misses it. They leave a crashed program at once, and a dead machine within 5 s.
 # A restart moves only those that connect during it.
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/open.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/open.sh"
 
 more_clients
 CLIENTS=$(seq 201 206)

@@ -2,7 +2,7 @@
 # An agentless server whose UDP check expects no reply loses power. It leaves the rotation and stays
 # out, whether the timeout is shorter or longer than the three seconds after which ARP gives up.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 service() { # PORT INTERVAL TIMEOUT
   printf '[[service]]\nname = "u%s"\nvip = "web"\nprotocol = "udp"\nport = %s\n' "$1" "$1"

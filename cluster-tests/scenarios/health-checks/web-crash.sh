@@ -2,7 +2,7 @@
 # r1's web server crashes. It is out of rotation on both directors within 2 s, connections to other
 # servers are unaffected, and it returns after recovery.
 # lab: --gate --both-kernels
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 director=$(holder)
 for n in 1 2 3 4 5 6; do start "echo$n" on c probe tcp "$VIP:80" --every 20 --for 12; done

@@ -1,9 +1,9 @@
 #!/bin/bash
 # A server that passes its check but does not listen on the VIP is taken out or named, with or
 # without an agent. One that listens only on the VIP gets advice about its check.
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/spread.sh"
-. "$(dirname "$0")/../lib/vip-probe.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/spread.sh"
+. "$(dirname "$0")/../../lib/vip-probe.sh"
 
 UDP='check = { type = "udp", steps = [{ send = "x" }, { expect = "r" }] }'
 # listen SERVER PROTOCOL PORT ADDRESS…

@@ -2,7 +2,7 @@
 # A real server keeps the VIP on lo and keeps serving when its agent stops. A director releases the
 # VIP when its agent stops.
 # lab: --gate --both-kernels
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 start probe on c probe http "http://$VIP/" --every 10 --for 10
 stop-agent r1

@@ -1,8 +1,8 @@
 #!/bin/bash
 # Connections that closed on the other director do not delay a drain: neither on the former holder,
 # nor after the VIP has returned to it. Those that are still open do.
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/open.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/open.sh"
 
 # open_on DIRECTOR: its established connections.
 open_on() { on "$1" ipvsadm -Ln | awk '$1 == "->" && $2 ~ /^10/ { n += $5 } END { print n }'; }

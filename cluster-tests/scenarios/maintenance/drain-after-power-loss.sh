@@ -2,7 +2,7 @@
 # Connections whose end a dead director has not synced do not delay a drain. Idle ones that are still
 # open do, and survive it behind a masquerading gateway too.
 # lab: --packages /usr/bin/python3:python3
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 ip netns add office && ip -n c link add lan type veth peer name eth0 netns office
 ip -n c addr add 192.168.9.1/24 dev lan && ip -n c link set lan up

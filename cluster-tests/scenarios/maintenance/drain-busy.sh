@@ -1,8 +1,8 @@
 #!/bin/bash
 # A server with 1,000 open connections is drained. None fails, and the drain ends when they close.
 # The same is then checked for a UDP flow.
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/spread.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/spread.sh"
 
 expect "the cluster serves" wait_until 20 serves
 # Opens COUNT connections and sends a request on each every second.

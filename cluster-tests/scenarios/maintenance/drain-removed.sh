@@ -1,8 +1,8 @@
 #!/bin/bash
 # A server that is removed from the file keeps its connections for the set time and gets no new ones,
 # with direct routing and with NAT, and across a move of the VIP.
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/changes.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/changes.sh"
 
 # open_connections SECONDS: opens two echo connections to each server.
 open_connections() {

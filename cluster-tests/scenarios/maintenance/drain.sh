@@ -2,7 +2,7 @@
 # A drained server keeps its connections and gets no new ones until it is enabled, even across a
 # leader change and killed agents. A disabled server is removed at once.
 # lab: --gate -- waits for the connections to close
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 expect "the cluster serves" wait_until 20 serves
 for n in 1 2 3 4 5 6; do start "echo$n" on c probe tcp "$VIP:80" --every 50 --for 30; done

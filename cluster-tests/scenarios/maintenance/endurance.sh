@@ -3,7 +3,7 @@
 # certificates. After the first third, memory, descriptors, threads, the data directory and the
 # agent's kernel objects stop growing.
 # lab: --cluster none --real-servers 4 --as-packaged --alone --figures --timeout 3600 -- it plays 60 rounds of events
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 ROUNDS=${1:-60} DAYS_PER_ROUND=21 DAY=86400
 WATCHED=(d1 d2 r1)

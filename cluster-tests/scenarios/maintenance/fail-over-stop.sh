@@ -2,9 +2,9 @@
 # SIGTERM of the holder's agent, and a rolling restart of all agents, fail no request and delay none
 # by more than 10 ms. keepalived is measured for comparison.
 # lab: --figures --cluster none --timeout 1800 -- the long form repeats everything twenty times, including the rolling restart
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/phases.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/phases.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
 
 for setting in default 50ms; do
   keepalived_as $setting

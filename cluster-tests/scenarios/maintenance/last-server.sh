@@ -2,8 +2,8 @@
 # No command takes a service's last server out without consent, even in a race, and no strict one
 # undoes someone else's drain. A backup waits for a rotation, or says that it will be outdated.
 # lab: -- it tries ten commands, four races and a rotation
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/changes.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/changes.sh"
 
 EMPTIED='service http loses all its servers'
 # answer WORD HOST ARGUMENTS: runs the command on a terminal.

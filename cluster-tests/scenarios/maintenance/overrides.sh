@@ -1,7 +1,7 @@
 #!/bin/bash
 # Drains and weights follow a server that is renamed or briefly removed, enable respects node
 # maintenance, the epoch counts switchovers, and reasons are current.
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 expect_output() { expect "the output contains '$1'" grep -qF -- "$1" "$SCRATCH/last-output"; }
 server() { status "$1" ".services[0].servers[] | select(.name == \"$2\") | $3"; }

@@ -2,8 +2,8 @@
 # On an only director, `systemctl reload` loads a first script, hook and unit, and fails for a bad
 # file. Neither it nor a `restart` for an edit takes the VIP down.
 # lab: --cluster none --real-servers 1
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/systemd.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/systemd.sh"
 
 agent() { inside d1 /run/lvs/lvs-agent "$@"; }
 edit() { on d1 sed -i "$1" /etc/lvs-agent/agent.toml; }

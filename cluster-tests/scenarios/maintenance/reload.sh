@@ -3,8 +3,8 @@
 # VIP and breaks no connection, also on all nodes at once and without a quorum. A bad, harmful or stale
 # file changes nothing, and `status` says so.
 # lab: --cluster none --real-servers 1
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/open.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/open.sh"
 
 FILE=/etc/lvs-agent/cluster.toml
 edit() { on "$1" sed -i "$2" /etc/lvs-agent/agent.toml; }

@@ -2,7 +2,7 @@
 # A real server that withdraws or leaves lets its requests in progress finish, also if it is a
 # standby director. One whose `leave` fails gets new connections again.
 # lab: --cluster none -- five departures under traffic
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 for host in d1 d2; do set_roles $host 'director", "real-server'; done
 form-cluster "$(dirname "$0")/../../cluster.toml" || give_up "no cluster"

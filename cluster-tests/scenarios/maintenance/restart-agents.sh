@@ -1,7 +1,7 @@
 #!/bin/bash
 # Restarts all agents under traffic. A rolling restart fails no request, and after a simultaneous
 # restart the services and the VIP return.
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 back() { [ "$(status "$1" '[.nodes[] | select(.reachable)] | length')" = 5 ] && [ "$(status "$1" .cluster.quorum)" = true ]; }
 start watch watch-holders --for 40

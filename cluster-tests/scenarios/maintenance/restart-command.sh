@@ -2,8 +2,8 @@
 # `restart` replaces each node's worker under traffic, with no failed request and no VIP move. Under
 # systemd it also restarts the guard, which hands over its VIP. A node that the cluster cannot spare
 # is not restarted.
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/systemd.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/systemd.sh"
 
 process() { agent-pids "$2" | sed -n "s/^$1 //p"; }
 ended=0

@@ -2,7 +2,7 @@
 # A rolling deploy and its rollback cause no outage: flap damping never holds a server back if
 # clients would be left with a dead server or the sorry server.
 # lab: -- two deploys, each under a minute of traffic
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 roll() {
   local server

@@ -1,7 +1,7 @@
 #!/bin/bash
 # A file on a real server drains it, stops it or lowers its weight. Both directors follow at once,
 # no request fails, and deleting the file restores the server.
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 set_override() { on "$1" sh -c "echo '$3' >/run/lvs-agent/$2"; }
 clear_override() { on "$1" rm "/run/lvs-agent/$2"; }

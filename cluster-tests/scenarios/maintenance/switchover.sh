@@ -2,8 +2,8 @@
 # `switchover` moves the VIP between directors. `maintenance on` evacuates the holder, which stays
 # in maintenance across an agent restart and a reboot. No request fails or waits longer than 10 ms.
 # lab: --timeout 1800 -- it moves the VIP repeatedly, forty times in the long form
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/phases.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/phases.sh"
 
 # moves FILTER: queries the first move in the command's JSON output.
 moves() { jq -r ".moves[0] | $1" "$SCRATCH/last-output"; }

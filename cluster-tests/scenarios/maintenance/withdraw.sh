@@ -2,7 +2,7 @@
 # `withdraw` takes a real server or the holder out of service under traffic and restores its kernel
 # state. The node serves again after a restart. `withdraw` also cleans up after a crashed agent.
 # lab: --cluster none --both-kernels -- agents stop and start one by one
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 sysctls() { on "$1" sysctl net.ipv4.conf.{all,lo}.{arp_ignore,arp_announce} net.ipv4.vs.{expire_nodest_conn,conn_reuse_mode} 2>/dev/null | tr '\n' ' '; }
 services() { on "$1" ipvsadm -Sn; }

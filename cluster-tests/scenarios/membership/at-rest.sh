@@ -2,7 +2,7 @@
 # CPU time, wake-ups and memory of idle agents in a cluster of 6 nodes (and 30 with --long) with one
 # leased VIP, compared with keepalived. Real servers are also measured with a checked service.
 # lab: --rarely --as-packaged --kernel none --time real --cluster none --real-servers 28 --timeout 300 -- thirty agents run in real time on the host kernel, because virtual time does not count CPU time
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 # join_all TOKEN HOST…: starts the agents and joins them, eight at a time. Thirty agents overload a
 # small machine, so a failed join is retried once.

@@ -1,8 +1,8 @@
 #!/bin/bash
 # The last director is lost while the CA of a removed one is still being replaced. A backup from
 # after the removal restores the cluster without tokens, and one from before it with tokens.
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/lifecycle.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/lifecycle.sh"
 
 backup() { on d1 lvs-agent backup "$SCRATCH/$1.backup" >/dev/null || give_up "no backup"; }
 recover_on_d2() {

@@ -2,8 +2,8 @@
 # All directors are lost and all certificates have expired. A new machine restores a backup, and the
 # real servers rejoin without tokens.
 # lab: --gate --alone --cluster none --real-servers 5
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/lifecycle.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/lifecycle.sh"
 
 form-cluster --hosts d1,d2,r1,r2,r3 "$CLUSTER_FILE" || give_up "no cluster"
 on d1 lvs-agent disable r3 >/dev/null && on d1 lvs-agent weight r2 7 >/dev/null || give_up "no overrides"

@@ -3,7 +3,7 @@
 # time, traffic and memory per node, and the times to isolate a server and to fail over. Every join
 # must succeed at the first call.
 # lab: --figures --as-packaged --cluster none --real-servers 148 --memory 8192 --timeout 3600 -- one CPU runs 150 agents
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 # In virtual time every size fits on any machine, but the CPU time includes the guest's slow system
 # calls. `--kernel none --time real` measures it directly, and needs a core for every 30 agents.

@@ -2,7 +2,7 @@
 # A node that was off for a day rejoins: automatically with its old disk, with a token if the disk
 # is empty, and at a new address.
 # lab: --alone --timeout 900 -- waits a minute twice, until r3 is considered dead
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 in_service() { sees_reachable d1 r3 && both sends_to r3; }
 # Advances the wall clock by a day on all hosts. The minute of sleep covers timers on the monotonic

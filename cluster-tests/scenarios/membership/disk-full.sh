@@ -2,8 +2,8 @@
 # Disks fill up. Each node raises one condition, starts and serves without free space, stores changes
 # while its reserve lasts, and catches up by itself.
 # lab: -- it reboots two directors and waits for each condition
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/disk.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/disk.sh"
 
 codes() { status "$1" '[.conditions[] | select(.severity != "info" and .covered_by == null) | .code] | join(" ")'; }
 has_codes() { [ "$(codes "$1")" = "$2" ]; }

@@ -1,8 +1,8 @@
 #!/bin/bash
 # A director starts with a read-only data directory. It reports that, takes the VIP, and catches up
 # once it can write.
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/disk.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/disk.sh"
 
 sleep 1
 stop-agent d1

@@ -2,9 +2,9 @@
 # One or three directors form a cluster from their files, and a real server joins by a token file.
 # Wiped directors return, removed nodes do not, and no cluster is founded beside surviving members.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/enrol.sh"
-. "$(dirname "$0")/../lib/lifecycle.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/enrol.sh"
+. "$(dirname "$0")/../../lib/lifecycle.sh"
 
 sed '/^name = "r2"/,$d' "$LVS_LAB_CLUSTER" | sed '$d' >"$SCRATCH/cluster.toml"
 voters_are() { [ "$(status d1 '.cluster.voters | sort | join(" ")')" = "$*" ]; }

@@ -2,7 +2,7 @@
 # The leader's CPU time while 28 real servers join at once, and with 30 idle nodes. Runs on the host
 # kernel, because virtual time does not count CPU time.
 # lab: --rarely --kernel none --time real --cluster none --real-servers 28 --zones 3 --timeout 600 -- thirty agents start and join in real time, and twenty seconds are measured
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 # No services are applied, so the kernel needs no IPVS and their cost is not measured.
 servers=$(seq -f 'r%.0f' 28)

@@ -2,7 +2,7 @@
 # One `join` succeeds although the worker restarts during it. A blocked port fails it within 15 s,
 # and the same command works once that is corrected.
 # lab: --cluster none --real-servers 6 --packages nft:nftables
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 kill_worker() { agent-pids "$1" | awk '$1 == "worker" { print $2 }' | xargs kill -9; }
 # block HOST [MATCH]: drops incoming packets. By default it accepts no connection, so it gets no

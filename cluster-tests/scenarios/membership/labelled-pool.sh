@@ -2,7 +2,7 @@
 # Ten servers join a pool through their token's label and leave it again, without an edit and without
 # a failed request. A node with another token stays out until an administrator labels it.
 # lab: --cluster none --real-servers 12 --timeout 600 -- fourteen agents start, join and leave
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 mkdir "$SCRATCH/cluster.d"
 vips_alone >"$SCRATCH/cluster.d/vips.toml"

@@ -1,7 +1,7 @@
 #!/bin/bash
 # A director leaves as soon as its successor is admitted, before gossip has reported that node.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 # This profile has the slowest gossip.
 setting d1 'timing = "wan"'

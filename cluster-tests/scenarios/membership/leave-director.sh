@@ -1,7 +1,7 @@
 #!/bin/bash
 # `leave` on the active director hands the VIP over at once, with its connections. A director whose
 # `leave` fails competes for the VIP again.
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 # The other members learn of the removal before the director does.
 for director in d1 d2; do delay $director 1; done

@@ -1,7 +1,7 @@
 #!/bin/bash
 # `leave` on a real server removes the VIP from lo and restores the original ARP sysctls.
 # lab: --gate --cluster none --both-kernels --real-too
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 arp() { on r3 sysctl net.ipv4.conf.{all,lo}.{arp_ignore,arp_announce} | tr '\n' ' '; }
 on r3 sysctl -qw net.ipv4.conf.lo.arp_announce=1

@@ -2,8 +2,8 @@
 # A clone does not displace its original, even if it starts while the original is off. All nodes can
 # change address at once, and two can swap addresses.
 # lab: --cluster none --timeout 600 -- clones and renumbered nodes retry every few seconds
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/lifecycle.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/lifecycle.sh"
 
 sed '/^\[\[service\]\]/,$d' "$CLUSTER_FILE" >"$SCRATCH/vips.toml"
 form-cluster --hosts d1,d2,r1 "$SCRATCH/vips.toml" || give_up "no cluster"

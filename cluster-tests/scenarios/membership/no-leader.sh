@@ -2,8 +2,8 @@
 # The only running director has missed changes, so nobody can lead. It still serves the VIP and
 # isolates a dead server, `status` explains it, and `recover` ends it.
 # lab: -- a voter is replaced only after a minute
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/lifecycle.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/lifecycle.sh"
 
 expect_eq "the voters" "$(voters d1)" "d1 d2 r1"
 missed() { # WEIGHT: d2 returns after d1 has committed a change without it, and died.

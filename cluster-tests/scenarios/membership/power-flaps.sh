@@ -2,7 +2,7 @@
 # A director loses power every twelve seconds, forty times. The half-open connections that it leaves
 # on other nodes lock out neither it nor others.
 # lab: --rarely --timeout 900 -- it boots a node forty times
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 expect "the cluster serves at first" wait_until 20 serves
 for ((n = 1; n <= 40; n++)); do

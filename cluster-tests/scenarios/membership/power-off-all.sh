@@ -1,7 +1,7 @@
 #!/bin/bash
 # After all nodes lose power, the cluster restarts from disk with its configuration.
 # lab: --gate --real-too
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 revision=$(status d1 .cluster.revision)
 id=$(status d1 .cluster.id)

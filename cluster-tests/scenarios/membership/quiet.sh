@@ -2,7 +2,7 @@
 # Idle nodes with a checked service stay within bounds for wake-ups and bytes after faults, and with
 # --long also before. Prints the traffic by kind of message.
 # lab: --gate --real-servers 4 --packages nft:nftables
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 # One period of gossip's background rounds.
 SPAN=20

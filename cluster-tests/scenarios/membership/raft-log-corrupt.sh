@@ -1,7 +1,7 @@
 #!/bin/bash
 # One node's Raft log is truncated or overwritten. The node either refuses to start and names the
 # file, or rejoins cleanly. The others are unaffected.
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 log=/var/lib/lvs-agent/raft.redb
 back() { answers "$1" && [ "$(status "$1" '[.nodes[] | select(.reachable)] | length')" = 5 ]; }

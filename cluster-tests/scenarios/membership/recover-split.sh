@@ -2,8 +2,8 @@
 # A recovery beside a live majority, and two recoveries at once, end as one cluster with one holder.
 # What they discard is reported and can be exported, and no revision number is used twice.
 # lab: -- three recoveries, each of which waits for its members
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/lifecycle.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/lifecycle.sh"
 
 revision() { status "$1" .cluster.revision; }
 discarded() { status "$1" '.conditions[] | select(.code == "changes_discarded") | .message'; }

@@ -1,8 +1,8 @@
 #!/bin/bash
 # A director recovers a cluster that has lost its majority: no request fails, drains and tokens
 # stay, and lost voters that come back follow it.
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/lifecycle.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/lifecycle.sh"
 
 survivor=$(holder) && lost=$(other "$survivor")
 expect_eq "the voters" "$(voters d1)" "d1 d2 r1"

@@ -1,7 +1,7 @@
 #!/bin/bash
 # A running node that is removed leaves rotation at once and reports its removal. It cannot rejoin
 # without a new token, and its name can be reused.
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 not_sent() { not sends_to "$1" r3; }
 key=$(status d1 .cluster.security.key)

@@ -2,8 +2,8 @@
 # Nodes restored from an older disk image catch up: the sole voter of two nodes, its follower, one
 # of three voters, and a node that was the sole voter in the image.
 # lab: --cluster none --timeout 600 -- six restores, and a cluster without servers is slow to form
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/lifecycle.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/lifecycle.sh"
 
 form-cluster --hosts d1,d2 "$CLUSTER_FILE" || give_up "no cluster"
 expect_eq "the only voter" "$(voters d1)" d1

@@ -2,8 +2,8 @@
 # Two directors keep the quorum when all real servers disappear at once. `remove_servers_after` then
 # raises a condition and keeps them, and `node remove` removes several nodes.
 # lab: -- waits for the policy's minute
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/lifecycle.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/lifecycle.sh"
 
 for server in r1 r2 r3; do power-off $server; done
 expect "the directors change the configuration" apply_weight d1 2

@@ -2,7 +2,7 @@
 # A cluster of three shrinks to one node. An interrupted `restart` can be repeated, voters leave
 # without an outage or an alarm, and a change that cannot commit does not block `recover`.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 vips_alone >"$SCRATCH/cluster.toml"
 form-cluster --hosts d1,d2,r1 "$SCRATCH/cluster.toml" || give_up "no cluster"

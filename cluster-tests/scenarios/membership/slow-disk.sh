@@ -2,8 +2,8 @@
 # Voters whose disks take 300 ms for each sync elect a leader and keep it, changes succeed, and
 # status names the slow disks until they recover.
 # lab: --packages strace:strace
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/lifecycle.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/lifecycle.sh"
 
 leader=$(status d1 .cluster.leader) && director=$(other "$leader")
 tracers=()

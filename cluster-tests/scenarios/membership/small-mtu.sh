@@ -2,7 +2,7 @@
 # With an MTU of 1280 and fragments dropped, a rebooted director learns all 301 services before it
 # holds the VIP.
 # lab: --cluster none --timeout 600 -- 301 services are programmed, checked and gossiped by five agents
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 SERVICES=300
 {

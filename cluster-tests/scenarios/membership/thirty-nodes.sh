@@ -2,7 +2,7 @@
 # 28 real servers join two directors at once with one token. All are members within ten seconds,
 # three nodes vote, and all have the configuration.
 # lab: --rarely --cluster none --real-servers 28 --zones 3 --memory 4096 --timeout 1500 -- thirty agents run
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 servers=$(seq -f 'r%.0f' 28)
 {

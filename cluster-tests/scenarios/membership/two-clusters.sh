@@ -1,7 +1,7 @@
 #!/bin/bash
 # Two clusters on one LAN, each with the other's nodes as its seeds, never mix.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 OTHER=10.0.0.101
 sed '/^\[\[service.server\]\]/,$d' "$LVS_LAB_CLUSTER" >"$SCRATCH/head.toml"

@@ -2,7 +2,7 @@
 # Voters are killed one by one, from seven nodes down to three, each after the previous one's
 # replacement is settled. The cluster never loses its quorum.
 # lab: --rarely --real-servers 5 --timeout 1500 -- a dead voter is replaced after a minute, five times, with up to seven agents
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 alive="d1 d2 r1 r2 r3 r4 r5"
 seen_by() { for host in $alive; do echo "$host" && return; done; }

@@ -2,7 +2,7 @@
 # Essential voters leave: the sole voter of two nodes, by `leave` and by `node remove`, and two of
 # three at once. The remaining node keeps a quorum and the VIP.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 vips_alone >"$SCRATCH/vip.toml"
 form-cluster --hosts d1,d2 "$SCRATCH/vip.toml" >"$SCRATCH/formed" || { cat "$SCRATCH/formed" && give_up "no cluster of two directors"; }

@@ -3,10 +3,10 @@
 # gives the page's cluster file, both directors are taken over and then move to a lease, and clients
 # notice nothing. In between, one takeover is undone.
 # lab: --cluster none -- boots systemd on two hosts
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/open.sh"
-. "$(dirname "$0")/../lib/systemd.sh"
-. "$(dirname "$0")/../lib/takeover.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/open.sh"
+. "$(dirname "$0")/../../lib/systemd.sh"
+. "$(dirname "$0")/../../lib/takeover.sh"
 
 PAGES=("$(dirname "$0")"/../../../docs/{from-keepalived,import}.md)
 # block FIRST_LINE: prints the code block that starts with this line.

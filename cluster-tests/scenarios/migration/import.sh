@@ -2,7 +2,7 @@
 # An imported keepalived.conf or ldirectord.cf gives the IPVS table that the original program makes,
 # both in `ipvs save --from` and on a director. The command has its exit codes and output files.
 # lab: --ci --timeout 120 --packages ldirectord:ldirectord
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 fixtures=$(realpath "$(dirname "$0")/../../fixtures/import")
 # Take d2 out of the cluster, so that the agent leaves its table alone.

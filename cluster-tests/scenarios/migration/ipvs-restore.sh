@@ -1,7 +1,7 @@
 #!/bin/bash
 # ipvsadm rule files and scripts in various styles convert to cluster files that produce the same
 # table as ipvsadm does. A table survives save and restore.
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 here=$(realpath "$(dirname "$0")/..")
 # Take d2 out of the cluster, so that the agent leaves its table alone.

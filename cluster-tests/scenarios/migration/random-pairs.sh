@@ -3,8 +3,8 @@
 # `takeover`. After each event both runs have the same addresses, routes, rules and script calls.
 # $SEEDS selects the pairs, as in "7 20-30". Without it, two run, and a planted fault is found.
 # lab: --cluster none --real-servers 1
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/random-pair.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/random-pair.sh"
 
 mkdir -m 755 $PAIR
 printf '#!/bin/sh\necho "$*" >>%s/calls\n' $PAIR >$PAIR/notify && chmod 755 $PAIR/notify

@@ -3,11 +3,11 @@
 # tracks and directors. After each step both have the same IPVS tables, addresses and routes. The
 # short form includes all files in one configuration; the long form runs each alone.
 # lab: --cluster none --timeout 1800 -- two programs go through eleven steps
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
-. "$(dirname "$0")/../lib/takeover.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib/takeover.sh"
 
-FILES=$(cd "$(dirname "$0")/../keepalived" && pwd)
+FILES=$(cd "$(dirname "$0")/../../fixtures/keepalived-sites" && pwd)
 STEPS=(begin one_server_fails all_servers_fail one_server_returns all_servers_return track_fails track_recovers
   master_loses_power server_fails_meanwhile master_returns master_stops)
 # keepalived needs a check interval and a retry, or a preemption delay and three advertisements.

@@ -3,9 +3,9 @@
 # interface, and keepalived's static routes and rules. `--undo` restores a VIP that had to go, and
 # `health` reports a keepalived that starts again.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
-. "$(dirname "$0")/../lib/takeover.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib/takeover.sh"
 
 cat >"$SCRATCH/pair.conf" <<CONF
 static_routes {

@@ -3,9 +3,9 @@
 # a BACKUP that does not hear the MASTER, also with --force. Instances with different names become
 # one group, the saved cluster file moves nothing, and `--undo` restores IPv6 flags and routes.
 # lab: --cluster none --packages nft:nftables -- seven takeovers, each listening for advertisements
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
-. "$(dirname "$0")/../lib/takeover.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib/takeover.sh"
 
 BOARD=/run/takeover-proof SIX=2001:db8:5::1 SAVED=/etc/lvs-agent/takeover/cluster.toml
 mkdir -p $BOARD

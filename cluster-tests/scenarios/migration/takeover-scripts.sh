@@ -3,8 +3,8 @@
 # that it names. The scripts then get the same user, group, /tmp, umask and arguments as under
 # keepalived, keep their daemons, and do not wait for each other.
 # lab: --cluster none --packages killall:psmisc
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/systemd.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/systemd.sh"
 
 BOARD=/var/lib/takeover-scripts
 mkdir -p $BOARD && chmod 755 $BOARD

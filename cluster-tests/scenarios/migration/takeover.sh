@@ -4,10 +4,10 @@
 # nothing. After a wrong token, a signal or a hung agent, the same keepalived keeps serving. Last, a
 # single director with a virtual MAC.
 # lab: --cluster none --packages nft:nftables -- seven takeovers and four undos under traffic
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
-. "$(dirname "$0")/../lib/open.sh"
-. "$(dirname "$0")/../lib/takeover.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib/open.sh"
+. "$(dirname "$0")/../../lib/takeover.sh"
 
 cat >"$SCRATCH/pair.conf" <<CONF
 vrrp_sync_group VG_1 {

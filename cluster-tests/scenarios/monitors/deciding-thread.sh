@@ -2,8 +2,8 @@
 # The thread of health checks, gossip and Raft opens no file and lists no IPVS table, whatever the
 # cluster does: changes, a failed server, a switchover, scrapes, verify and a CA rotation.
 # lab: --gate --cluster none --packages strace:strace
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/lifecycle.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/lifecycle.sh"
 
 for host in d1 d2; do setting $host '[http]' 'listen = "127.0.0.1:7480"'; done
 form-cluster "$LVS_LAB_CLUSTER" >/dev/null || give_up "the cluster could not be formed"

@@ -3,8 +3,8 @@
 # moves a NAT group, a small MTU, strict rp_filter, a program that keeps deleting a service, deleted
 # data, and a lost address.
 # lab: --cluster none --real-servers 2 -- six faults, one after another
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/router.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/router.sh"
 
 routes_to_router() { for host in d1 d2 r1 r2; do on $host ip route replace default via 10.0.0.1; done; }
 router_setup

@@ -2,8 +2,8 @@
 # `doctor` passes a clean machine, finds a blocked or busy port, a dead interface and other programs
 # that use IPVS or VRRP, and the commands in its fixes work.
 # lab: --cluster none --packages nft:nftables,iptables-nft:iptables,socat:socat,ethtool:ethtool
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
 
 # found TOPIC FIELD [OPTION…]: prints that field of each problem of the topic on d1.
 found() { ask d1 doctor --json "${@:3}" | jq -r ".findings[] | select(.topic == \"$1\" and .severity != \"ok\") | .$2"; }

@@ -2,7 +2,7 @@
 # For each of many faults that make clients fail, `health` exits 2 or the service recovers by
 # itself, and `verify` names the causes that it can see. A fault that no probe meets is a warning.
 # lab: --timeout 1200 --packages nft:nftables,iptables:iptables -- it injects and repairs eighteen faults in turn
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 # rules KEY…: one service on r1 to r3 with these keys.
 rules() {

@@ -2,8 +2,8 @@
 # A director's firewall drops traffic that no probe sends, such as a standby's future clients.
 # `health` warns, and stays OK beside rules that may admit the traffic.
 # lab: --packages nft:nftables
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/services.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/services.sh"
 
 SERVICE_ADDRESSES="\"$VIP\""
 applied "NAT and VRRP" < <(group "$VIP" && service nat 'port = 80' 'forward = "nat"' 'source_nat = true' && server r1 && server r2 &&

@@ -2,7 +2,7 @@
 # A non-member that also has the VIP is named in status and in the holder's log within seconds, and
 # cleared when it leaves. Clients then find the holder at once. The same holds for IPv6, and `plan`
 # warns about a new VIP that is already in use.
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 expect "the cluster serves at first" wait_until 20 serves
 director=$(holder)

@@ -2,7 +2,7 @@
 # A VIP added manually to the standby director or to a server's eth0 is reported and removed at
 # once, with backoff if it keeps coming back. A real server may keep it on a dummy interface.
 # lab: --gate --both-kernels
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 expect "the cluster serves at first" wait_until 20 serves
 director=$(holder) standby=$(other "$(holder)")

@@ -2,7 +2,7 @@
 # configure sizes the IPVS connection table unless an administrator has, and status warns of an
 # overloaded table and of a nearly full conntrack table.
 # lab: --alone --both-kernels --packages nft:nftables
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 FILE=/etc/modprobe.d/00-lvs-agent.conf
 # configure HOST ROLE [OPTION…]

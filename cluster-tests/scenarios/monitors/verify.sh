@@ -2,7 +2,7 @@
 # `lvs-agent verify` passes on a healthy cluster. For each of eleven injected faults, on nodes and
 # on an agentless server, it names the machine, the fault and the fix.
 # lab: -- it injects a dozen faults in turn
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 expect "the cluster serves at first" wait_until 20 serves
 expect "r3 leaves the cluster" show_output on r3 lvs-agent leave --yes

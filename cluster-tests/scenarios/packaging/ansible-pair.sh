@@ -2,11 +2,11 @@
 # The Ansible role sets up a pair as its README says. Under traffic, it previews and reloads changes,
 # survives bad files and a reinstalled node, and upgrades the standby first. It prints no secret.
 # lab: --cluster none --real-servers 1 --memory 3072 --timeout 1800 --packages ansible-playbook:ansible-core,/usr/lib/python3/dist-packages/apt:python3-apt,strip:binutils -- each task starts Python
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/systemd.sh"
-. "$(dirname "$0")/../lib/package.sh"
-. "$(dirname "$0")/../lib/pair.sh"
-. "$(dirname "$0")/../lib/ansible.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/systemd.sh"
+. "$(dirname "$0")/../../lib/package.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
+. "$(dirname "$0")/../../lib/ansible.sh"
 
 INVENTORY=pair/hosts.yml
 for host in d1 d2; do boot_node $host && own_web $host; done

@@ -2,10 +2,10 @@
 # The Ansible role sets up an LVS site from a .deb and an .rpm. Under traffic, it adds a server, rolls
 # a bad file back and deploys. It never creates a second cluster, and prints no token.
 # lab: --cluster none --memory 4096 --timeout 1800 --packages ansible-playbook:ansible-core,/usr/lib/python3/dist-packages/apt:python3-apt,rpmbuild:rpm,dnf:dnf,strip:binutils -- each task starts Python
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/systemd.sh"
-. "$(dirname "$0")/../lib/package.sh"
-. "$(dirname "$0")/../lib/ansible.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/systemd.sh"
+. "$(dirname "$0")/../../lib/package.sh"
+. "$(dirname "$0")/../../lib/ansible.sh"
 
 INVENTORY=site/hosts.yml
 pack rpm "$agent" rpm && mv "$SCRATCH"/rpm/*.rpm lvs-agent.rpm || give_up "the RPM was not built"

@@ -2,7 +2,7 @@
 # The arm64 build forms a cluster on Debian's arm64 kernel, is healthy, and fails over within 500 ms
 # when the holder loses power. The former holder rejoins from its disk.
 # lab: --emulate bookworm/arm64 --time real --real-servers 1 --cluster none --rarely --timeout 1800 -- it cross-builds, and the machine is emulated
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 POLL=0.5
 
 expect_eq machine "$(uname -m)" aarch64

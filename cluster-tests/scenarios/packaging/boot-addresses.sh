@@ -1,8 +1,8 @@
 #!/bin/bash
 # At boot a real server has its VIP, with ARP suppressed, before the services that follow the network.
 # lab: --ci
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/systemd.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/systemd.sh"
 
 expect "the cluster serves" wait_until 20 serves
 show_output on r1 lvs-agent withdraw

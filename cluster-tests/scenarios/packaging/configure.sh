@@ -2,10 +2,10 @@
 # `configure` detects each host's address from the kernel and never picks a VIP. `init` or `join`
 # works right after it, with and without systemd.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/systemd.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/systemd.sh"
 
-template=$(dirname "$0")/../../../scripts/debian/agent.toml
+template=$(dirname "$0")/../../../scripts/packaging/debian/agent.toml
 file=/etc/lvs-agent/agent.toml
 configured() { on "$1" lvs-agent configure --node "$@"; } # HOST OPTION…
 has_line() { on "$1" grep -qxF -- "$2" $file; }

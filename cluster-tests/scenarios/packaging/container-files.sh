@@ -2,9 +2,9 @@
 # Two containers with the compose example's settings, but without its data volume, serve from their
 # files alone. Each is replaced in turn, and then both together.
 # lab: --cluster none --alone --images --packages runc:runc,/usr/lib/python3/dist-packages/yaml:python3-yaml -- runc starts for every command
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/runc.sh"
-. "$(dirname "$0")/../lib/enrol.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/runc.sh"
+. "$(dirname "$0")/../../lib/enrol.sh"
 
 use_compose
 sed 's/^weight = 1/agentless = true/' "$LVS_LAB_CLUSTER" >"$SCRATCH/cluster.toml"

@@ -4,13 +4,13 @@
 # run, orphans are reaped, and faults elsewhere leave a container healthy. A missing capability and a
 # read-only /proc/sys are named.
 # lab: --cluster none --alone --real-servers 2 --memory 1536 --timeout 600 --images --released d68edf08 --packages runc:runc,/usr/lib/python3/dist-packages/yaml:python3-yaml -- runc starts for every command
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/runc.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/runc.sh"
 
 NEW=$LVS_LAB_BUNDLE OLD=$LVS_LAB_BUNDLE_d68edf08
 use_compose
 # Docker runs the image's own check if the example's is left out.
-expect "the image has the example's health check" grep -qF "HEALTH_CHECK=$(jq '.check[2]' <<<"$CONTAINER")" "$EXAMPLES/../../scripts/image"
+expect "the image has the example's health check" grep -qF "HEALTH_CHECK=$(jq '.check[2]' <<<"$CONTAINER")" "$EXAMPLES/../../scripts/packaging/image"
 
 for host in d1 d2; do
   setting $host '[scripts]' 'user = "lvs-check"' '[[notify]]' 'move_script = "moved"' \

@@ -2,8 +2,8 @@
 # Runs every command of docs/getting-started.md in order, under systemd and
 # with a real nginx. The samples appear in the output, and the client is served through both faults.
 # lab: --cluster none --memory 2048 --packages nginx:nginx -- boots systemd on five hosts, each with a copy of the agent
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/systemd.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/systemd.sh"
 
 PAGE=$SCRATCH/tutorial.md
 cat "$(dirname "$0")"/../../../docs/getting-started.md >"$PAGE"
@@ -48,7 +48,7 @@ start_machine() {
 }
 for host in r1 r2 r3; do crash-web $host; done
 for name in "${!HOST[@]}"; do
-  on "${HOST[$name]}" sh -c 'cat >/etc/lvs-agent/agent.toml' <"$(dirname "$0")/../../../scripts/debian/agent.toml"
+  on "${HOST[$name]}" sh -c 'cat >/etc/lvs-agent/agent.toml' <"$(dirname "$0")/../../../scripts/packaging/debian/agent.toml"
   start_machine "$name"
 done
 

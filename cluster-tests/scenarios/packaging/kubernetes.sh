@@ -6,15 +6,15 @@
 # No kubelet runs: a client on each node stands in for it, and the script starts the API servers. The
 # long form also plays keepalived with HAProxy, for docs/benchmarks.md. To play only a part:
 #   SETUPS=keepalived ROWS='crash:active reboot:standby' scripts/lab scenario kubernetes
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/enrol.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
-. "$(dirname "$0")/../lib/manual.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/enrol.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib/manual.sh"
 
 SETUPS=${SETUPS:-$(short_or_long agent 'agent keepalived')}
 ROWS=${ROWS:-$(echo {power_loss,crash,restart,reboot}:{active,standby})}
 NODES=(d1 d2 r1)
-CLIENT=$(dirname "$0")/../lib/api-client.py
+CLIENT=$(dirname "$0")/../../lib/api-client.py
 recipe() { example kubernetes "$@" | sed "s/cp1/d1/; s/cp2/d2/; s/cp3/r1/; s/10.0.0.13/$(address r1)/"; }
 SHUTDOWN_DELAY=$(recipe '2. Create' yaml | sed -n 's/.*shutdown-delay-duration, value: \([0-9]*s\).*/\1/p')
 

@@ -1,7 +1,7 @@
 #!/bin/bash
 # At startup the agent waits for a missing address, a corrected node name, or a VIP group's
 # interface. It reports what it waits for, and continues without a restart.
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 why() { status "$1" '.not_started // "started"'; }
 waits_for() { why "$1" | grep -q "$2"; }

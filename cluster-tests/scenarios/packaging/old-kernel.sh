@@ -2,7 +2,7 @@
 # On Debian 11's Linux 5.10, every forwarding method serves IPv4 and IPv6, and lease and VRRP groups
 # fail over. The cluster is healthy, and the feature that this kernel lacks is advice, given once.
 # lab: --emulate bullseye/amd64 --time real --real-servers 1 --cluster none --timeout 2400 -- the machine is emulated
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 POLL=0.5
 
 expect_eq kernel "$(uname -r | cut -d . -f 1,2)" 5.10

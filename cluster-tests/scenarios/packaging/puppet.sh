@@ -2,11 +2,11 @@
 # Debian's Puppet sets up a pair under systemd with the class of examples/puppet: a package, files and
 # a service. It then edits both files without moving the VIP, and a further run changes nothing.
 # lab: --cluster none --real-servers 1 --memory 2048 --timeout 900 --packages puppet:puppet-agent,strip:binutils -- each run starts Ruby
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/systemd.sh"
-. "$(dirname "$0")/../lib/package.sh"
-. "$(dirname "$0")/../lib/pair.sh"
-. "$(dirname "$0")/../lib/enrol.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/systemd.sh"
+. "$(dirname "$0")/../../lib/package.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
+. "$(dirname "$0")/../../lib/enrol.sh"
 
 class=$project/examples/puppet/lvs_agent.pp
 expect "the class has no exec" not grep -qw exec "$class"

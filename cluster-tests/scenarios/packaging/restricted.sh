@@ -2,7 +2,7 @@
 # As the first process of a container, the agent reaps orphans and passes signals on. `doctor` and
 # `status` name a missing capability and a read-only /proc/sys, and a director that could not
 # announce the VIP does not take it.
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 READ_ONLY='mount --bind /proc/sys /proc/sys && mount -o remount,bind,ro /proc/sys'
 # confined HOST MOUNTS CAPABILITIES ARG…: runs lvs-agent as PID 1.

@@ -2,9 +2,9 @@
 # The static pod of examples/containers, under runc: the first node has the VIP before any API server
 # answers, nodes join one by one without moving it, and it then follows a ready API server.
 # lab: --cluster none --alone --real-servers 1 --images --packages runc:runc,openssl:openssl,/usr/lib/python3/dist-packages/yaml:python3-yaml -- runc starts for every command
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/runc.sh"
-. "$(dirname "$0")/../lib/enrol.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/runc.sh"
+. "$(dirname "$0")/../../lib/enrol.sh"
 
 use_pod
 openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=apiserver -keyout "$SCRATCH/key" -out "$SCRATCH/certificate" 2>/dev/null

@@ -1,8 +1,8 @@
 #!/bin/bash
 # The systemd unit on a director and a real server: the node serves, has only the privileges that it
 # needs, and a hung guard is restarted.
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/systemd.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/systemd.sh"
 
 expect "the cluster serves at first" wait_until 20 serves
 # d1 runs check scripts. This one fails, to report its privileges in the reason.

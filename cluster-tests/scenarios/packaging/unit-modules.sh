@@ -2,8 +2,8 @@
 # Under the shipped systemd unit, which hides the kernel's modules, `plan` still warns of a module
 # that a director lacks.
 # lab: --alone
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/systemd.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/systemd.sh"
 
 # The guest has no modules, so d1 gets a list with a single scheduler.
 lists=$SCRATCH/layer/modules/$(uname -r)

@@ -2,7 +2,7 @@
 # A real server in an unprivileged container gets its VIP although the host has IPVS loaded, and
 # `doctor` says that a director cannot run there.
 # lab: --alone -- the link of r2 ends with the container
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 stop-agent r2
 on r2 unshare --user --map-root-user --net --mount \

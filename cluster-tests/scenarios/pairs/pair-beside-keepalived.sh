@@ -6,10 +6,10 @@
 #
 # It prints the table of docs/benchmarks.md, which has the method. To play only a part:
 #   SETUPS='keepalived ports' ROWS='pause:active cut_between' scripts/lab scenario pair-beside-keepalived
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
-. "$(dirname "$0")/../lib/pair.sh"
-. "$(dirname "$0")/../lib/phases.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
+. "$(dirname "$0")/../../lib/phases.sh"
 
 declare -A TITLE=([ports]='named ports' [floating]='floating address' [keepalived]=keepalived [keepalived-fast]='keepalived, 100 ms')
 SETUPS=${SETUPS:-ports floating keepalived keepalived-fast}

@@ -2,9 +2,9 @@
 # A reload refuses a track whose script cannot run. If the program of a track without a weight is
 # missing on both directors, the VIP stays and both say why.
 # lab: --cluster none --real-servers 1
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/enrol.sh"
-. "$(dirname "$0")/../lib/pair.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/enrol.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
 
 SCRIPT=/etc/lvs-agent/checks/ok.sh
 add_track() {

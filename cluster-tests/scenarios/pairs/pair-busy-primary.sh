@@ -2,8 +2,8 @@
 # A Redis primary that is busy or stopped keeps its VIP until the standby is promoted, and pages
 # meanwhile. One that answers as a replica gives the VIP up.
 # lab: --cluster none --real-servers 1 --packages redis-server:redis-server
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/pair.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
 
 redis() { start "redis-$1" on "$1" redis-server --dir "$SCRATCH" --protected-mode no "${@:2}"; }
 is_critical() { [ "$(status d2 .health)" = critical ]; }

@@ -2,8 +2,8 @@
 # With the certificate track of docs/common-setups.md, a renewal that missed one proxy is reported
 # in time, and the VIP leaves that proxy once its certificate has expired.
 # lab: --cluster none --real-servers 1 --alone --packages haproxy:haproxy,openssl:openssl
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/pair.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
 
 NAME=www.example.org CA=$SCRATCH/ca.crt
 # serve HOST DAYS: starts or reloads its proxy with a new certificate, which all hosts trust.

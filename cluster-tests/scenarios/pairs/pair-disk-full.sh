@@ -2,8 +2,8 @@
 # The only voter of a pair has a full disk, and no reserve either. Both directors still follow their
 # server's health, and the voter boots and takes the VIP.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/disk.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/disk.sh"
 
 cat >"$SCRATCH/pair.toml" <<END
 $(vips_alone)

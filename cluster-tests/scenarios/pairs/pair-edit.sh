@@ -2,9 +2,9 @@
 # Under systemd, `restart` loads new tracks, listeners and hooks without moving the VIP or breaking a
 # connection.
 # lab: --cluster none --real-servers 1
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/pair.sh"
-. "$(dirname "$0")/../lib/systemd.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
+. "$(dirname "$0")/../../lib/systemd.sh"
 
 agent() { inside d1 /run/lvs/lvs-agent "$@"; }
 restarted() { agent restart --json | jq -r .restarted; }

@@ -2,8 +2,8 @@
 # Why docs/two-nodes.md uses VRRP: it measures 100 ms and a lease with fallback, for power loss of
 # the voter and of the other node, 20% packet loss, and a cut between the two nodes.
 # lab: --cluster none --real-servers 1 --figures -- twelve power losses and four minutes of packet loss
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/pair.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
 
 for host in d1 d2; do own_web $host; done
 form_pair < <(guide_file)

@@ -2,8 +2,8 @@
 # Two directors with the same files form one cluster, and say what keeps them from it. Either returns
 # after a loss of its data without disturbing the other, and so do both.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/enrol.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/enrol.sh"
 
 sed 's/^weight = 1/agentless = true/; s/^port = 80/port = [7, 80]/; s/^path = .*/&\nport = 80/
   s/^interface = .*/&\nvrrp = { vrid = 51, interval = "100ms", priorities = { d1 = 100, d2 = 120 } }/' \

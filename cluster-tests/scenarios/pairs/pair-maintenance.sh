@@ -2,8 +2,8 @@
 # `maintenance off` puts a node and its own server back into service while the voter is dead. That
 # outlasts a restart and the voter's return. With VRRP and with a lease.
 # lab: --cluster none --real-servers 1
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/pair.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
 
 answers_clients() { [ "$(value failed "$(on c probe http "http://$VIP/" --every 100 --for 1)")" = 0 ]; }
 # A real server answers for as long as clients remember its MAC address, so that alone is no proof.

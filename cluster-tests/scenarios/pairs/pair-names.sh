@@ -2,8 +2,8 @@
 # Tracks and hooks follow a renamed group until their node is reloaded. Names and addresses that match
 # no director are reported, and a director that the files omit does not disturb the pair.
 # lab: --cluster none --real-servers 1
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/recipes.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/recipes.sh"
 
 POLL=1
 fail_track() { on "$1" nft 'table ip proxy { chain input { type filter hook input priority 0; tcp dport 8080 drop; }; }'; }

@@ -2,8 +2,8 @@
 # A port that clients use and one node lacks is reported without a track, before and after a move.
 # A port without clients of the VIP is not.
 # lab: --cluster none --real-servers 1 --both-kernels --packages /usr/bin/python3:python3
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/pair.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
 
 reported() { problem "$standby" "clients of port $1 fail whenever $standby has VIP web"; }
 both own_web && both setting "$(guide_track)"

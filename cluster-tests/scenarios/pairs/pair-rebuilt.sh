@@ -1,9 +1,9 @@
 #!/bin/bash
 # A pair that was rebuilt from its files does not replace its former backup, and can be restored from it.
 # lab: --cluster none --real-servers 2
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/enrol.sh"
-. "$(dirname "$0")/../lib/pair.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/enrol.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
 
 file=$SCRATCH/daily.backup
 form() { start-agent d1 d2 && POLL=1 wait_until 30 have_revision 1 d1 d2 && sleep 5 || give_up "no pair"; }

@@ -2,9 +2,9 @@
 # A pair follows two recipes of docs/common-setups.md, one with real HAProxy. With the group of
 # docs/clouds.md, the survivor runs its move script although the only voter is lost.
 # lab: --cluster none --packages haproxy:haproxy
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/pair.sh"
-. "$(dirname "$0")/../lib/manual.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
+. "$(dirname "$0")/../../lib/manual.sh"
 
 POLL=0.5
 apply() { show_output on d1 lvs-agent apply --wait --prune - || give_up "the example is not applied"; }

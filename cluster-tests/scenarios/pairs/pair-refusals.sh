@@ -2,8 +2,8 @@
 # In a pair with named ports, the crash of the active node's or the standby's proxy fails no new
 # connection. After the crash of the last one, clients are refused at once.
 # lab: --ci --cluster none --real-servers 1
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/pair.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
 
 declare -A PROXY=()
 start_proxy() {

@@ -2,9 +2,9 @@
 # A pair from files becomes whole without a command after damage to any file of its data, after new
 # addresses for both nodes, and after its voter is replaced under a new name.
 # lab: --cluster none --real-servers 1
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/enrol.sh"
-. "$(dirname "$0")/../lib/pair.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/enrol.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
 
 DATA=/var/lib/lvs-agent
 has_partner() { [ "$(status "$1" '"\(.cluster.id) \(.cluster.quorum) \([.nodes[].reachable])"')" = "$id true [true,true]" ]; }

@@ -2,8 +2,8 @@
 # A resolver that passes its track, but answers the VIP's clients from another address, is reported
 # and moves no VIP.
 # lab: --cluster none --real-servers 1 --packages unbound:unbound,dig:bind9-dnsutils
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/pair.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
 
 configure() { # yes|no: whether it replies from the address that was asked
   printf '%s\n' server: 'interface: 0.0.0.0' "interface-automatic: $1" 'access-control: 10.0.0.0/24 allow' 'username: ""' \

@@ -2,9 +2,9 @@
 # Two `restart` commands at once take turns, so no request fails. A killed command blocks no later
 # one, and `--force` needs no quorum.
 # lab: --cluster none --real-servers 1
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/pair.sh"
-. "$(dirname "$0")/../lib/systemd.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
+. "$(dirname "$0")/../../lib/systemd.sh"
 
 restart_on() { inside "$1" /run/lvs/lvs-agent restart "${@:2}"; }
 is_well() { inside "$1" /run/lvs/lvs-agent health >/dev/null 2>&1; }

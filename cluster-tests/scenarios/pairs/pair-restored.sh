@@ -2,9 +2,9 @@
 # A pair ends up with one voter and the newer configuration after a node is restored from an image,
 # although the vote has moved since. Changes that this discards are reported.
 # lab: --cluster none --real-servers 1
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/lifecycle.sh"
-. "$(dirname "$0")/../lib/pair.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/lifecycle.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
 
 set_priority() { guide_file | sed "s/= 100/= $2/g" | show_output on "$1" lvs-agent apply - || give_up "$1 takes no change"; }
 has_priority() { on "$1" lvs-agent export | grep -q "priorities.* = $2"; }

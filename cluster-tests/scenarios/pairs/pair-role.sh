@@ -2,8 +2,8 @@
 # A track that selects a role: the standby is healthy, the VIP follows the role, and the alarm comes
 # when no node has it or both do.
 # lab: --cluster none --real-servers 1
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/pair.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
 
 promote() { start "primary-$1" on "$1" web "$1" 80; }
 demote() { end "primary-$1"; }

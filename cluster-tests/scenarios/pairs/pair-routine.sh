@@ -2,8 +2,8 @@
 # Routine work on either node of a pair fails no request, pages nobody, and leaves the other node able
 # to make changes. After the voter's loss, the survivor says what to do, and its return is safe.
 # lab: --ci --cluster none --real-servers 1
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/pair.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
 
 EVERY=20
 for host in d1 d2; do own_web $host && setting $host "$(guide_track)"; done

@@ -2,8 +2,8 @@
 # Two directors that are their own real servers, as in docs/common-setups.md, lose no request in
 # planned moves, also for a distant client. With VRRP and with a lease.
 # lab: --cluster none --real-servers 1 --both-kernels -- four moves with each of two modes
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/pair.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
 
 run() { show_output on "$1" lvs-agent "${@:2}"; }
 form_serving_pair

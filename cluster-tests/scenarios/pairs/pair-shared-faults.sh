@@ -2,8 +2,8 @@
 # Faults that both proxies of a pair share, in a backend or the switch, leave the VIP and its open
 # connections where they are. A proxy that alone loses its backend gives the VIP up.
 # lab: --cluster none --real-servers 2 --packages haproxy:haproxy
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/pair.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
 
 {
   printf '%s\n' global 'maxconn 100' 'nbthread 1' defaults 'timeout connect 1s' 'timeout client 1h' 'timeout server 1h' \

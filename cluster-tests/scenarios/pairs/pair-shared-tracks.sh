@@ -2,8 +2,8 @@
 # A track that fails on both nodes moves no VIP, with a lease or VRRP, with or without a weight.
 # On the holder alone it does, and `health` reports that if it happens again, as it does for pauses.
 # lab: --cluster none --real-servers 1
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/pair.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
 
 BOARD=/run/shared-tracks
 mkdir -p $BOARD && chmod 755 $BOARD

@@ -2,9 +2,9 @@
 # In a pair without a quorum, a replaced primary stays out whatever its priority, with a service and
 # with a floating address. The override needs no quorum either.
 # lab: --cluster none --real-servers 1 --packages redis-server:redis-server
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/pair.sh"
-. "$(dirname "$0")/../lib/redis.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
+. "$(dirname "$0")/../../lib/redis.sh"
 
 POLL=0.25
 group() {

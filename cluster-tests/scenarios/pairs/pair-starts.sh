@@ -2,9 +2,9 @@
 # A start applies a file only once both directors have it. An old /etc, an empty or cut file and a new
 # worker change nothing, and a reload fails for a file that was rolled back on trial.
 # lab: --cluster none --real-servers 2
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/enrol.sh"
-. "$(dirname "$0")/../lib/pair.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/enrol.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
 
 FOLDER=/etc/lvs-agent/cluster.d
 reload() { show_output on "$1" lvs-agent reload; }

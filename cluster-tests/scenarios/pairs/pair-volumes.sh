@@ -2,10 +2,10 @@
 # A pair from files ends up as one cluster with the newest state, and deletes no log or key, when a
 # data volume is late, missing, restored or back.
 # lab: --cluster none --real-servers 2
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/enrol.sh"
-. "$(dirname "$0")/../lib/lifecycle.sh"
-. "$(dirname "$0")/../lib/pair.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/enrol.sh"
+. "$(dirname "$0")/../../lib/lifecycle.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
 
 sed 's/^weight = 1/agentless = true/; s/^interface = .*/&\nvrrp = { vrid = 51 }/' "$LVS_LAB_CLUSTER" >"$SCRATCH/cluster.toml"
 direct_routing "$VIP" "r1 r2"

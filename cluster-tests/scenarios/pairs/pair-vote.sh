@@ -2,8 +2,8 @@
 # The voter of a pair passes its vote on at every shutdown, whenever the other node last got a
 # heartbeat.
 # lab: --cluster none --real-servers 1
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/pair.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
 
 form_pair < <(guide_file)
 # A non-voter gets a heartbeat every second.

@@ -2,8 +2,8 @@
 # A pair goes from one recipe of the manual to another and back by edits and reloads, in either order
 # of the nodes, and no request fails. With --long, it tries every two recipes.
 # lab: --cluster none --real-servers 1 --timeout 900 -- the long form makes over 130 changes
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/recipes.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/recipes.sh"
 
 RECIPES=(floating ports active balanced unicast route own database)
 # A connection ends if it is on d2 and the new recipe no longer sends it there.

@@ -3,9 +3,9 @@
 # lb2: from keepalived and with both setups to a failover, through routine work and the loss of the
 # only voter, and on to the witness of docs/nodes.md.
 # lab: --cluster none --packages nginx:nginx,haproxy:haproxy -- boots systemd on two hosts
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/pair.sh"
-. "$(dirname "$0")/../lib/systemd.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
+. "$(dirname "$0")/../../lib/systemd.sh"
 
 declare -A PROXY=([d1]=nginx [d2]=haproxy)
 SAID=$SCRATCH/said

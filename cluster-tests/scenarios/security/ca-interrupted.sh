@@ -2,7 +2,7 @@
 # A CA rotation survives a crash of the director that began it. Two nodes that were off meanwhile
 # trust only each other, name the command to rejoin, and do not advise `recover`.
 # lab: -- it waits for a rotation with two absent nodes
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 worker() { agent-pids "$1" | sed -n 's/^worker //p'; }
 issuing() { status "$1" .cluster.security.authority; }

@@ -2,7 +2,7 @@
 # `ca rotate` repairs a lost CA key, and a rotation whose new key is lost. A node that was off
 # meanwhile rejoins with one command. `leave --force` works without the cluster.
 # lab: --timeout 900 -- two CA rotations, each of which waits a minute for absent nodes
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 security() { status "$1" ".cluster.security | $2"; }
 settled() { [ "$(security "$1" '.other_authorities | length')" = 0 ] && [ "$(security "$1" .rotating)" = null ]; }

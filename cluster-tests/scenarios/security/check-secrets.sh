@@ -3,7 +3,7 @@
 # redacted in all output except an administrator's export. Checks cannot read the agent's own
 # credentials, or leave `check-secrets`.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 SECRETS=/etc/lvs-agent/check-secrets
 echo 'lvs-check:x:963:964::/nonexistent:/usr/sbin/nologin' >>/etc/passwd

@@ -2,7 +2,7 @@
 # A packet capture of cluster formation, `apply` and a failover reveals no configuration, name,
 # address or key.
 # lab: --gate --cluster none
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 # Use names too long to appear in ciphertext by chance.
 for pair in d1:director-alpha d2:director-omega r1:webserver-alpha r2:webserver-omega r3:webserver-later; do renamed "${pair%:*}" "${pair#*:}"; done

@@ -2,7 +2,7 @@
 # Every open port receives 10,000 random and 10,000 mutated datagrams or frames (100,000 with
 # --long). No request fails, no lease is lost, and memory stays flat.
 # lab: --cluster none --timeout 1500 -- with --long, kernel and agent process 800,000 datagrams and frames
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 COUNT=$(short_or_long 10000 100000) most_ms=$(short_or_long 10000 80000)
 for director in d1 d2; do setting $director '[api]' "listen = \"$(address $director):7443\""; done

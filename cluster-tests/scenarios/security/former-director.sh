@@ -2,8 +2,8 @@
 # A removed director's disk and backup are useless at once. The CA is replaced without locking out a
 # server that is down, and an older backup still restores a lost cluster.
 # lab: --timeout 900 -- the old CA is trusted for a minute after its replacement
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/lifecycle.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/lifecycle.sh"
 
 authority() { status "$1" .cluster.security.authority; }
 has_condition() { [ "$(status "$1" "any(.conditions[]; .code == \"$2\")")" = true ]; }

@@ -2,7 +2,7 @@
 # Joins are rejected without a token; with a used, expired, revoked, forged, damaged or foreign
 # token; when replayed; and with a name that is taken.
 # lab: --cluster none --real-servers 6 --timeout 900 -- it waits out the rate limit between attempts, and a minute for a token to expire
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 form-cluster --hosts d1,d2,r1,r2,r3 || give_up "no cluster"
 # r6 forms its own cluster, whose tokens are valid but belong to another CA.

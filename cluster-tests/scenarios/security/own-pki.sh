@@ -3,7 +3,7 @@
 # roles in its certificate; other names, roles and CAs are rejected. Renewed files are reloaded, and
 # a removed node stays barred until `node allow`.
 # lab: --cluster none -- agents restart for each certificate
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 PKI=$SCRATCH/pki SERVER=10.0.0.11:7443
 mkdir -m 700 "$PKI"

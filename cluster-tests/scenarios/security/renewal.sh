@@ -2,7 +2,7 @@
 # Certificates renew automatically. Three weeks pass under traffic, six with r3 off, and nine with
 # all nodes off. No node drops out.
 # lab: --alone --timeout 900 -- it waits four times for the renewal check, which runs once a minute
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 DAY=86400
 expires() { status d1 ".nodes[] | select(.name == \"$1\") | .certificate_expires_unix_s"; }

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Replaying captured gossip, lease and Raft traffic, later or from another address, changes nothing.
 # lab: --timeout 900 -- it replays a capture seven times, starting a minute after it was made
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 first=$(holder)
 second=$(other "$first")

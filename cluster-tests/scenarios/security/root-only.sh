@@ -2,8 +2,8 @@
 # Nothing that another user can change runs as root: not after `takeover`, not when a file changes
 # hands later, and not through `--undo`. Each refusal names its fix, and the VIP stays.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
 
 BOARD=/run/root-only
 mkdir -p $BOARD/conf.d

@@ -2,7 +2,7 @@
 # `keys rotate` and `ca rotate` under traffic: no request fails, no node drops out, and the old key
 # and CA are removed.
 # lab: --timeout 900 -- two rotations under traffic, each of which waits a minute for absent nodes
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 security() { status "$1" ".cluster.security | $2"; }
 # Polls status once a second, alternating between the directors, until $SCRATCH/stop exists. Starts

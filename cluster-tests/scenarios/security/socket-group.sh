@@ -1,8 +1,8 @@
 #!/bin/bash
 # `socket_group` gives a group read-only access to the socket, also under the systemd unit. An
 # unknown group does not stop the agent.
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/systemd.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/systemd.sh"
 
 expect "the cluster serves" wait_until 20 serves
 echo 'lvs-monitor:x:4242:' >>/etc/group

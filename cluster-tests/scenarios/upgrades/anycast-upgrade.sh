@@ -2,11 +2,11 @@
 # dpkg upgrades two anycast directors in turn. Each withdraws before its agent stops, no request
 # fails and no connection is reset. The agent runs in its unit's sandbox.
 # lab: --cluster none --memory 2048 --timeout 600 --packages bird:bird2,strip:binutils -- two hosts with systemd get two packages each
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/systemd.sh"
-. "$(dirname "$0")/../lib/package.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/systemd.sh"
+. "$(dirname "$0")/../../lib/package.sh"
 DIRECTORS="d1 d2"
-. "$(dirname "$0")/../lib/bgp.sh"
+. "$(dirname "$0")/../../lib/bgp.sh"
 
 build_package new "$project" "$agent"
 bgp_network

@@ -2,10 +2,10 @@
 # A running cluster below the previous release's level is refused. With all agents stopped it loses
 # nothing, although its real servers ran last, and the copies of its logs are a way back.
 # lab: --cluster none --alone --released d68edf08 --real-servers 2 -- two builds in memory
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/lifecycle.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/lifecycle.sh"
 OLD_PROGRAM=$LVS_LAB_RELEASED_d68edf08
-. "$(dirname "$0")/../lib/two-builds.sh"
+. "$(dirname "$0")/../../lib/two-builds.sh"
 
 hosts=(d1 r1 r2)
 all() { local host && for host in "${hosts[@]}"; do "$1" "$host" "${@:2}" || return; done; }

@@ -2,13 +2,16 @@
 # dpkg upgrades a cluster from the 0.6.0 package and back, with no failed request and no prompt;
 # after the finish it refuses to go back.
 # lab: --cluster none --memory 3072 --rarely --timeout 900 --released d68edf08 --packages git:git,strip:binutils -- three hosts get four packages each
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/systemd.sh"
-. "$(dirname "$0")/../lib/package.sh"
-. "$(dirname "$0")/../lib/packaged-cluster.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/systemd.sh"
+. "$(dirname "$0")/../../lib/package.sh"
+. "$(dirname "$0")/../../lib/packaged-cluster.sh"
 
 mkdir "$SCRATCH/old"
 git -C "$project" archive d68edf08 Cargo.toml scripts examples | tar -x -C "$SCRATCH/old" || give_up "d68edf08 is not in the history"
+# That release kept these elsewhere.
+mkdir "$SCRATCH/old/scripts/lib" && mv "$SCRATCH/old/scripts/debian" "$SCRATCH/old/scripts/packaging/" && mv "$SCRATCH/old/scripts/firewalld" "$SCRATCH/old/scripts/packaging/" &&
+  echo '. "${BASH_SOURCE[0]%/*}/../lib.sh"' >"$SCRATCH/old/scripts/lib/common.sh"
 build_package old "$SCRATCH/old" "$LVS_LAB_RELEASED_d68edf08"
 build_package new "$project" "$agent"
 declare -A VERSION=()
@@ -89,7 +92,7 @@ expect "r2 keeps its agent.toml" on r2 grep -qx 'node = "r2"' $config
 
 echo "== A first installation on an empty machine"
 boot_debian c && install_package c new || give_up "the new package is not installed on c"
-expect "agent.toml is the template" on c cmp -s - $config <"$project/scripts/debian/agent.toml"
+expect "agent.toml is the template" on c cmp -s - $config <"$project/scripts/packaging/debian/agent.toml"
 expect "configure" show_output debian c lvs-agent configure --node c --roles witness --no-service
 expect_eq "files that dpkg finds modified" "$(debian c dpkg --verify lvs-agent | grep -F agent.toml)" ""
 expect "dpkg does not own agent.toml" not show_output debian c dpkg-query --search $config

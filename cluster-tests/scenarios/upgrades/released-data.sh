@@ -2,8 +2,8 @@
 # The agent starts on the recorded data of every release, with its configuration, members, drains and
 # tokens. In one cluster below level 4, only a real server has the newest log.
 # lab: --ci --cluster none --alone --memory 1536 --packages zstd:zstd -- eight clusters start in turn
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/lifecycle.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/lifecycle.sh"
 
 RELEASES=$(readlink -f "$(dirname "$0")/../../releases")
 [ "$LVS_LAB_GUEST" = yes ] || give_up "this scenario sets the clock, so it needs a guest kernel"

@@ -2,10 +2,10 @@
 # rpm, dnf and the tarball's installer upgrade a cluster from 0.6.0 with no failed request, refuse to
 # go back after the finish, and remove the agent.
 # lab: --cluster none --memory 3072 --rarely --timeout 900 --released d68edf08 --packages rpmbuild:rpm,dnf:dnf,strip:binutils -- three hosts get four packages each
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/systemd.sh"
-. "$(dirname "$0")/../lib/package.sh"
-. "$(dirname "$0")/../lib/packaged-cluster.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/systemd.sh"
+. "$(dirname "$0")/../../lib/package.sh"
+. "$(dirname "$0")/../../lib/packaged-cluster.sh"
 
 pack old "$LVS_LAB_RELEASED_d68edf08" rpm,tar && pack new "$agent" rpm,tar || give_up "the packages were not built"
 declare -A VERSION=([old]=0.6.0 [new]=$("$agent" version --json | jq -r .version))
@@ -36,7 +36,7 @@ for host in d1 d2 r1; do
   inside "$host" mkdir -p /usr/share/licenses
   show_output take "$host" old || give_up "the old package is not installed on $host"
   expect_eq "the service on $host" "$(debian "$host" sh -c 'systemctl is-enabled lvs-agent; systemctl is-active lvs-agent' | xargs)" "disabled inactive"
-  expect "agent.toml of $host is the template" on "$host" cmp -s - $config <"$project/scripts/debian/agent.toml"
+  expect "agent.toml of $host is the template" on "$host" cmp -s - $config <"$project/scripts/packaging/debian/agent.toml"
   # The hosts share /etc/passwd.
   [ $host != d1 ] || expect "the RPM creates the user for check scripts" inside d1 grep -q ^lvs-check: /etc/passwd
   configure_node "$host"

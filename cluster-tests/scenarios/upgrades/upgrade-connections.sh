@@ -2,12 +2,12 @@
 # Open connections survive the upgrade of the directors from d68edf08, without [ipvs.sync] and with an
 # empty one. Once it is finished, both relay, and the default survives a power loss.
 # lab: --cluster none --alone --real-servers 1 --released d68edf08 --packages nft:nftables
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/open.sh"
-. "$(dirname "$0")/../lib/services.sh"
-. "$(dirname "$0")/../lib/sync.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/open.sh"
+. "$(dirname "$0")/../../lib/services.sh"
+. "$(dirname "$0")/../../lib/sync.sh"
 OLD_PROGRAM=$LVS_LAB_RELEASED_d68edf08
-. "$(dirname "$0")/../lib/two-builds.sh"
+. "$(dirname "$0")/../../lib/two-builds.sh"
 
 is_back() { [ "$(status "$1" '.cluster.quorum and all(.nodes[]; .reachable)')" = true ] && settled && all_fit; }
 ln -sfn "${BUILD[old]}" /run/lvs-agent/program

@@ -2,9 +2,9 @@
 # A cluster of the real d68edf08 binary is upgraded node by node under anycast and NAT traffic, goes
 # back, and is upgraded for good. No request fails, and either build rolls back the other's revisions.
 # lab: --ci --cluster none --alone --memory 1536 --released d68edf08 --packages bird:bird2,nft:nftables -- fifteen restarts under traffic, and two builds in memory
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 OLD_PROGRAM=$LVS_LAB_RELEASED_d68edf08 OLD_VERSION=0.6.0
-. "$(dirname "$0")/../lib/upgrade.sh"
+. "$(dirname "$0")/../../lib/upgrade.sh"
 
 upgrade_and_go_back
 upgrade_for_good

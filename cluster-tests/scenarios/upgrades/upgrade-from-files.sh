@@ -3,11 +3,11 @@
 # unedited files undo no command, also after `upgrade finish`, and edits and reverts work beside either
 # build. No request fails.
 # lab: --cluster none --real-servers 1 --alone --released d68edf08 -- two builds in memory
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/enrol.sh"
-. "$(dirname "$0")/../lib/pair.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/enrol.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
 OLD_PROGRAM=$LVS_LAB_RELEASED_d68edf08
-. "$(dirname "$0")/../lib/two-builds.sh"
+. "$(dirname "$0")/../../lib/two-builds.sh"
 
 switch() { install_on "$1" "$2" && stop-agent "$1" && start-agent "$1" && pair_is_whole; }
 reload() { show_output on "$1" lvs-agent reload; }

@@ -2,9 +2,9 @@
 # A rolling upgrade with `lvs-agent restart`, with a request every 5 ms. No request fails or waits
 # longer than 10 ms.
 # lab: --memory 3072 --timeout 3600 -- all five hosts run systemd and restart in turn, twenty times in the long form
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 TIMES=${TIMES:-$(short_or_long 1 20)}
-. "$(dirname "$0")/../lib/phases.sh"
+. "$(dirname "$0")/../../lib/phases.sh"
 
 # Make a second version by patching the version string in the binary, because another build would
 # take minutes.
@@ -17,7 +17,7 @@ LC_ALL=C sed "s/${former//./\\.}/$latter/g" "$SCRATCH/former/lvs-agent" >"$SCRAT
 chmod +x "$SCRATCH/latter/lvs-agent"
 expect_eq "the version of the other program" "$(version latter)" "$latter"
 PATH=$SCRATCH/former:$PATH
-. "$(dirname "$0")/../lib/systemd.sh"
+. "$(dirname "$0")/../../lib/systemd.sh"
 
 # install_on HOST former|latter: replaces the file as a package does, without touching the running
 # agent.

@@ -2,7 +2,7 @@
 # A network that answers ARP for every machine raises no address conflict, and one that answers only for
 # the VIP does. `status` and `doctor` name a VRRP interface that does not lead to the peers.
 # lab: --cluster none --real-servers 1 --packages /usr/bin/python3:python3
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 group() { # INTERFACE
   printf '%s\n' '[[vip]]' 'name = "web"' "addresses = [\"$VIP\"]" "interface = \"$1\"" \
@@ -15,7 +15,7 @@ has() { status "$1" '.conditions[].code' | grep -qx "$2"; }
 
 # The client answers for these addresses in the place of d1. The directors keep each other's MACs.
 answer_for() {
-  start network on c /usr/bin/python3 -I -S "$(dirname "$0")/../lib/arp-replies.py" 02:00:00:00:00:99 "$@"
+  start network on c /usr/bin/python3 -I -S "$(dirname "$0")/../../lib/arp-replies.py" 02:00:00:00:00:99 "$@"
   on d1 nft "add table arp network; add chain arp network in { type filter hook input priority 0; }
     add rule arp network in arp operation request arp daddr ip { $(IFS=, && echo "$*") } drop"
 }

@@ -3,12 +3,12 @@
 # director, API errors and timeouts appear in `status` and are retried, a move that is still under way
 # does not win over a later one, and no secret reaches a command line or a log.
 # lab: --cluster none --alone --real-servers 1 --timeout 600 --packages /usr/bin/aws:awscli -- each call of the AWS CLI starts Python
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 EXAMPLES=$(readlink -f "$(dirname "$0")/../../../examples/clouds")
 CLOUD=$SCRATCH/cloud MOCK=http://10.0.0.10:8080
 mkdir "$CLOUD"
-on c /usr/bin/python3 "$(dirname "$0")/../lib/cloud-mock.py" 10.0.0.10 8080 "$CLOUD" 2>"$LVS_LAB_LOG/mock.log" &
+on c /usr/bin/python3 "$(dirname "$0")/../../lib/cloud-mock.py" 10.0.0.10 8080 "$CLOUD" 2>"$LVS_LAB_LOG/mock.log" &
 wait_until 10 test -e "$CLOUD/requests" || give_up "the mock does not start"
 
 echo 'lvs-check:x:963:964::/:/usr/sbin/nologin' >>/etc/passwd

@@ -2,7 +2,7 @@
 # A single director serves its own address, one that another program manages and a firewall mark. It
 # adds and removes no address, and is healthy without any other node.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 for host in r1 r2; do
   on $host sysctl -qw net.ipv4.conf.all.arp_ignore=1 net.ipv4.conf.all.arp_announce=2

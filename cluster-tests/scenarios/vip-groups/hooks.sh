@@ -2,8 +2,8 @@
 # Hooks and the FIFO report states, servers and quorum as keepalived does for the same faults.
 # Command lines serve as tracks and checks, and the cluster file cannot choose what they run.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
 
 # The agent on d1 and keepalived on d2 each serve a VIP of their own.
 BOARD=/run/hooks

@@ -2,7 +2,7 @@
 # Clients (on a VLAN) and servers are on separate networks. The VIP and the servers' gateway address
 # are on two interfaces of one director, and move together when either link fails. A foreign host
 # that answers for the gateway is reported.
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 # The clients' VLAN. Servers reach it only through the gateway address.
 OUTER=10.0.1.100 INNER=10.0.0.99

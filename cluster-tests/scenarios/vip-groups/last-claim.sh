@@ -2,7 +2,7 @@
 # The active director is the last to run its script and its hooks for MASTER: after a split, a pause,
 # a late call, and a split in which the other director lost power. Nothing is repeated without cause.
 # lab: --cluster none --real-servers 1
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 CLAIMS=$SCRATCH/claims
 mkdir -m 777 "$CLAIMS" && chmod 755 "$SCRATCH"

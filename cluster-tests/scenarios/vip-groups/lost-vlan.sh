@@ -3,7 +3,7 @@
 # standby, `status` blames the standby and planned moves avoid it. When it happens to the holder, the
 # group moves once. A network without hosts moves nothing. All this holds for leases and for VRRP.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 GATEWAY=10.20.0.1
 ip link add br1 type bridge && ip link set br1 up

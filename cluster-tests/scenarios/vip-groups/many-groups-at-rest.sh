@@ -2,9 +2,9 @@
 # CPU time and packets of three idle directors' guards with 20 VIP groups of four addresses (200 in
 # the long form), compared with one group.
 # lab: --figures --kernel none --time real --cluster none --timeout 300
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/phases.sh"
-. "$(dirname "$0")/../lib/groups.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/phases.sh"
+. "$(dirname "$0")/../../lib/groups.sh"
 
 # guard_us HOST…: total CPU time of their guards in microseconds. sent HOST…: total packets sent,
 # most of which are lease datagrams.

@@ -3,7 +3,7 @@
 # blocks on neither. Routes and policy rules exist only on the holder, and go with the VIP even if
 # the agent is killed.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 BOARD=/run/moves V6=2001:db8::100
 mkdir -p $BOARD && chmod 1777 $BOARD

@@ -3,7 +3,7 @@
 # rebalanced. A group without addresses is reported to a script, and a manual move sticks. Finally
 # one command hands over all groups of a director.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 BOARD=/run/placement
 mkdir -p $BOARD && chmod 1777 $BOARD

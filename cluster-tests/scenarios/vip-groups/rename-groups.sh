@@ -2,7 +2,7 @@
 # VIP groups are renamed, split and merged under traffic. No VIP moves unnecessarily, no request
 # fails, and two MACs never answer.
 # lab:
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 OTHER=10.0.0.101
 # rules FILE GROUP=ADDRESS[,ADDRESS]…: a cluster file with these groups, each with the lab's

@@ -2,8 +2,8 @@
 # Units of [[resource]] that hang while starting or stopping never keep a VIP, or run without it.
 # They follow maintenance, return after a crash, and stop with their group, which no standby takes.
 # lab: --cluster none -- boots systemd twice
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/systemd.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/systemd.sh"
 
 vips_alone >"$SCRATCH/cluster.toml"
 form-cluster --hosts d1,d2,r1 "$SCRATCH/cluster.toml" || give_up "no cluster"

@@ -2,8 +2,8 @@
 # Under the packaged unit, systemd units start in order on the active director and stop before it
 # gives the VIP up. Commands for root run outside the sandbox, and a ping track moves the VIP.
 # lab: --cluster none --packages killall:psmisc -- boots systemd twice, and moves slow units eight times
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/systemd.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/systemd.sh"
 
 GATEWAY=10.0.0.1
 on c ip addr add $GATEWAY/24 dev eth0

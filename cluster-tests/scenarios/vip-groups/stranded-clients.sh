@@ -2,8 +2,8 @@
 # When a floating address leaves a living holder, its waiting clients get an error, and its sockets
 # and conntrack entries go. Connections survive if the VIP comes straight back, or if they still work.
 # lab: --cluster none --real-servers 1 --both-kernels --packages nft:nftables,conntrack:conntrack -- six moves, each with a wait for the cleanup
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/absence.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/absence.sh"
 
 for host in c d1 d2; do
   add_v6_address $host

@@ -2,7 +2,7 @@
 # File, number, script and interface tracks degrade a director while they fail. Status shows which
 # track fails and why.
 # lab:
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 # Add the tracks to the standby and restart it. The holder is unchanged.
 first=$(holder)

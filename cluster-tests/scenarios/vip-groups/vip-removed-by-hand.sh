@@ -2,7 +2,7 @@
 # A VIP deleted manually from the holder is restored within 100 ms, announced and reported as drift.
 # It does not move, and no request fails.
 # lab: --gate --both-kernels
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 expect "the cluster serves at first" wait_until 20 serves
 director=$(holder)

@@ -2,9 +2,9 @@
 # A director that drops a UDP service withdraws. One whose firewall stops only its own probes does
 # not. `plan` warns of a VIP in the directors' network.
 # lab: --cluster none --packages bird:bird2,nft:nftables -- five firewalls, with recovery from each
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 DIRECTORS="d1 d2"
-. "$(dirname "$0")/../lib/bgp.sh"
+. "$(dirname "$0")/../../lib/bgp.sh"
 
 firewall() { on d2 nft "add table inet fw; add chain inet fw input { type filter hook input priority 0; }; flush chain inet fw input; add rule inet fw input $1"; }
 

@@ -2,8 +2,8 @@
 # Probes leave nothing in IPVS that counts as a client or holds up a drain. Checks do not pile up on
 # slow servers, whose services only warn.
 # lab: --packages nft:nftables,/usr/bin/python3:python3
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/vip-probe.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/vip-probe.sh"
 
 # Each port serves one request at a time, and takes 0.7 s for it while the file `slow` exists.
 cat >"$SCRATCH/serial.py" <<'PYTHON'

@@ -2,8 +2,8 @@
 # While clients are served, per-source limits and firewalls that keep out probes or checks move no VIP
 # and degrade no director. Real faults behind such firewalls still move the VIP within 5 s.
 # lab: --packages nft:nftables --timeout 600 -- it waits for limits to trip and to end
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/vip-probe.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/vip-probe.sh"
 
 V6=2001:db8::100
 client() { start client on c probe http "http://$VIP/" --every 20 --for 120; }

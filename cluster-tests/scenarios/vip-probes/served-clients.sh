@@ -2,8 +2,8 @@
 # `health` stays OK while clients are served: beside a banned address that keeps trying, with clients
 # that end by a reset, and with NAT servers whose firewall drops the probe of their return path.
 # lab: --packages nft:nftables
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/vip-probe.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/vip-probe.sh"
 
 # callers.pl VIP SOURCE SECONDS: a request every so often, on a connection that it ends by a reset.
 cat >"$SCRATCH/callers.pl" <<'PERL'

@@ -2,8 +2,8 @@
 # The standby loses the VIP's network but keeps its carrier. It gets no ARP reply and abstains, so the
 # active director keeps the VIP and its old connections. If that one loses the network, the VIP moves.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/services.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/services.sh"
 
 FRONT=10.0.1.100
 ip link add br1 type bridge stp_state 0 forward_delay 0 && ip link set br1 up

@@ -2,9 +2,9 @@
 # UDP and SCTP services, by DR and NAT: VIP probes pass and find a director that drops them, and
 # flows keep their server over a switchover. UDP is probed only with one_packet.
 # lab: --ci --packages nft:nftables -- two protocols, each with two forwarding methods
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/spread.sh"
-. "$(dirname "$0")/../lib/vip-probe.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/spread.sh"
+. "$(dirname "$0")/../../lib/vip-probe.sh"
 
 UDP='check = { type = "udp", steps = [{ send = "x" }, { expect = "r" }] }'
 for server in r1 r2 r3; do

@@ -2,8 +2,8 @@
 # VIP probes raise no alarm and move no VIP during failover, switchover, drain, apply, server
 # crashes and 20% loss to the prober, nor behind a firewall that admits only clients.
 # lab: --packages nft:nftables --timeout 900 -- a minute of packet loss, with status polled throughout
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/vip-probe.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/vip-probe.sh"
 
 # Records every condition of VIP probes above info that r3 shows.
 record() {

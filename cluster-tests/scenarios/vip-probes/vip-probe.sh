@@ -2,8 +2,8 @@
 # A director that fails to forward while its servers are healthy loses the VIP within 5 s; if both
 # directors fail alike, the VIP stays and status is critical.
 # lab: --both-kernels --packages nft:nftables --timeout 900 -- eleven faults, and waits to see that the VIP does not bounce
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/vip-probe.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/vip-probe.sh"
 
 V6=2001:db8::100
 cleared() { [ "$(less_fit r1)" = "" ]; }

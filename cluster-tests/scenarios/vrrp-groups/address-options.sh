@@ -2,8 +2,8 @@
 # An agent and keepalived share VIPs with prefix lengths and labels, a named virtual MAC link and an
 # instance without an address, and configure them alike. Both ignore a lost carrier on request.
 # lab: --cluster none -- five virtual routers change hands five times
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
 
 for host in d1 d2; do add_v6_address $host; done
 # cluster_file LABEL PREFIX6

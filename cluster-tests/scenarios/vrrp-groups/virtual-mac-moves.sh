@@ -1,8 +1,8 @@
 #!/bin/bash
 # Planned moves of groups with a virtual MAC lose no request: a switchover, preemption and a stop, in
 # both families, with a prefix length and a link-local gateway.
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/services.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/services.sh"
 
 for host in c d1 d2 r1 r2; do add_v6_address $host; done
 rules() { # PRIORITY of d1

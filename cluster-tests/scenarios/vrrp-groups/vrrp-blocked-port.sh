@@ -3,7 +3,7 @@
 # port. When the port opens, the other one yields without a word, and clients must still learn the
 # remaining master's MAC address.
 # lab: --cluster none --packages tcpdump:tcpdump
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 printf '%s\n' '[vip.vrrp]' 'vrid = 51' 'preempt = false' 'track_primary = false' 'priorities = { d1 = 150, d2 = 100 }' >"$SCRATCH/vrrp"
 sed "/^interface = /r $SCRATCH/vrrp" "$LVS_LAB_CLUSTER" >"$SCRATCH/cluster.toml"

@@ -2,8 +2,8 @@
 # A VRRP director that cannot receive draws no clients from a working one and gives the VIP up, also
 # after a boot behind a slow switch port. Alone on a silent network, it serves in the end.
 # lab: --cluster none --real-servers 1 --packages nft:nftables -- waits for the one minute after which a deaf router serves
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/pair.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
 
 for host in d1 d2; do own_web $host; done
 form_pair < <(guide_file | sed '/interval/d; s/d1 = 100/d1 = 150/' && echo 'preempt = false')

@@ -2,9 +2,9 @@
 # VRRP options with keepalived as the peer: excluded addresses, weighted and fault tracks, `accept =
 # false`, IPv6 unicast, IPv6 without a link-local address, and an address owner.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
-. "$(dirname "$0")/../lib/vrrp.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib/vrrp.sh"
 
 GLOBAL=2001:db8::102
 BOARD=/run/vrrp-keys

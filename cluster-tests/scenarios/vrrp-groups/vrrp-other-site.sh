@@ -2,9 +2,9 @@
 # Another site's keepalived with the same id, a higher priority and other addresses neither takes the
 # VIP down nor appears as its holder. A unicast MASTER that gets a new address leaves one holder.
 # lab: --ci --cluster none --real-servers 1
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
-. "$(dirname "$0")/../lib/pair.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib/pair.sh"
 
 for host in d1 d2; do own_web $host; done
 form_pair < <(guide_file)

@@ -3,11 +3,11 @@
 # between two keepalived instances. The master loses power, returns, stops and starts. Runs
 # keepalived's default (VRRPv2 over IPv4, no password) and VRRPv3 over IPv6 together.
 # lab: --cluster none --timeout 1800 -- three router pairs, each with failovers of three seconds
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 TIMES=${TIMES:-$(short_or_long 1 20)}
-. "$(dirname "$0")/../lib/phases.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
-. "$(dirname "$0")/../lib/vrrp.sh"
+. "$(dirname "$0")/../../lib/phases.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib/vrrp.sh"
 
 # group NAME ADDRESS PRIORITY SERVERS LINE…: prints a VIP group with these lines in [vip.vrrp], and
 # a service. The servers are agentless, as with keepalived.

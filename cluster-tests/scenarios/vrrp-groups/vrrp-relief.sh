@@ -3,11 +3,11 @@
 # servers. It also yields to a director that does not preempt. It reports MASTER_RX_LOWER_PRI as
 # keepalived does. With `only`, no other director takes the VIP.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 TIMES=1
-. "$(dirname "$0")/../lib/phases.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
-. "$(dirname "$0")/../lib/vrrp.sh"
+. "$(dirname "$0")/../../lib/phases.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib/vrrp.sh"
 
 # rules LINE…: writes the lab's cluster file with these lines in [vip.vrrp] and $GROUP in [[vip]],
 # without an IPv6 group. The short check interval makes a director notice lost servers quickly.

@@ -2,7 +2,7 @@
 # A VRRP pair without services: link-local gateways, routes that the kernel completes, preemption by
 # director, tracks in `status`, and another program's IPVS service on the VIP.
 # lab: --cluster none
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 
 BOARD=/run/vrrp-router
 mkdir -p $BOARD && chmod 755 $BOARD

@@ -3,11 +3,11 @@
 # intervals, disabled or delayed preemption, and a virtual MAC. Also covers power loss of a
 # keepalived IPv6 master.
 # lab: --cluster none --timeout 1800 -- six settings, each with a restart of keepalived
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 TIMES=${TIMES:-$(short_or_long 1 20)}
-. "$(dirname "$0")/../lib/phases.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
-. "$(dirname "$0")/../lib/vrrp.sh"
+. "$(dirname "$0")/../../lib/phases.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib/vrrp.sh"
 enable_v6 d1 && enable_v6 d2
 # nothing_wrong: expects d1 to report no problem within 10 s.
 has_none() { [ "$(status d1 '.problems | length')" = 0 ]; }

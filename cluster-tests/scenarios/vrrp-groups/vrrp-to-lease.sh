@@ -2,9 +2,9 @@
 # Removing [vip.vrrp] leaves the VIP on the MASTER, even if another director ranks first for the
 # lease, and loses no request or connection: with the default interval, with a short one and a slow
 # MASTER, and with a virtual MAC.
-. "$(dirname "$0")/../lib.sh"
-. "$(dirname "$0")/../lib/open.sh"
-. "$(dirname "$0")/../lib/takeover.sh"
+. "$(dirname "$0")/../../lib.sh"
+. "$(dirname "$0")/../../lib/open.sh"
+. "$(dirname "$0")/../../lib/takeover.sh"
 
 mode_is() { [ "$(status r1 '.vips[0] | "\(.mode) \(.holder)"')" = "$1" ]; }
 is_master() { [ "$(status d2 '.vips[0].vrrp.routers[] | select(.state == "master") | .node')" = d2 ]; }

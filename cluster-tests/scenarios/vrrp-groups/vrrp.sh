@@ -3,11 +3,11 @@
 # keepalived instances, with VRRPv3 over IPv4 and IPv6 and with VRRPv2. Then VRRP between two
 # agents.
 # lab: --cluster none --timeout 1800 -- failovers take three seconds each, in six settings
-. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 TIMES=${TIMES:-$(short_or_long 1 20)}
-. "$(dirname "$0")/../lib/phases.sh"
-. "$(dirname "$0")/../lib/keepalived.sh"
-. "$(dirname "$0")/../lib/vrrp.sh"
+. "$(dirname "$0")/../../lib/phases.sh"
+. "$(dirname "$0")/../../lib/keepalived.sh"
+. "$(dirname "$0")/../../lib/vrrp.sh"
 
 MORE_INSTANCES=$(instance_six 100)
 # The directors have no IPv6 network, which `status` would report after five seconds.

@@ -1,6 +1,6 @@
 //! Every kind of inter-node message: samples to record, and a decoder to check recorded ones.
 //!
-//! `scripts/record-release` compiles this module into the released source and calls [`record`].
+//! `scripts/tools/record-release` compiles this module into the released source and calls [`record`].
 
 mod generator;
 mod gossip;

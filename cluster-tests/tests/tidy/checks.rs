@@ -3,9 +3,10 @@
 use crate::source::Source;
 
 /// The library that sets the EXIT trap, and the demo, which prints its own result.
-const MAY_TRAP: [&str; 2] = ["cluster-tests/scenarios/lib.sh", "cluster-tests/scenarios/demo/"];
+const MAY_TRAP: [&str; 2] = ["cluster-tests/lib.sh", "cluster-tests/demo/"];
 /// The folders whose scripts use that library.
-const FOLDERS: [&str; 2] = ["cluster-tests/scenarios/", "cluster-tests/vm/"];
+const FOLDERS: [&str; 4] =
+    ["cluster-tests/scenarios/", "cluster-tests/lib", "cluster-tests/demo/", "cluster-tests/vm/"];
 /// Words that may precede the name of a command.
 const KEYWORDS: [&str; 8] = ["{", "!", "if", "then", "elif", "else", "while", "do"];
 

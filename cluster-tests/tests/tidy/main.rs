@@ -82,13 +82,13 @@ fn no_executables_are_committed() {
 
 #[test]
 fn slow_scenarios_give_a_reason() {
-    let seconds = read("cluster-tests/scenarios/seconds");
+    let seconds = read("cluster-tests/scenario-seconds");
     assert_none(scenarios::check_durations(&scenarios::find(&sources(".sh")), &seconds));
 }
 
 #[test]
 fn scenarios_lie_in_topics_that_ci_covers() {
-    let topics = read("cluster-tests/scenarios/topics");
+    let topics = read("cluster-tests/scenario-topics");
     assert_none(scenarios::check_topics(&scenarios::find(&sources(".sh")), &topics));
 }
 

@@ -7,7 +7,7 @@ use std::process::Command;
 /// answers after 200 ms. The clock advances only in `sleep`.
 const MOCKS: &str = r#"
 mktemp() { echo "$FOLDER"; }
-. cluster-tests/scenarios/lib.sh
+. cluster-tests/lib.sh
 CLOCK=0
 now_ms() { printf -v "$1" %s $CLOCK; }
 sleep() { CLOCK=$((CLOCK + 100)); }

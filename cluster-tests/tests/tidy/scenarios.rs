@@ -4,8 +4,6 @@
 use crate::source::Source;
 use std::ops::RangeInclusive;
 
-/// What is no scenario in cluster-tests/scenarios: the libraries, and the story of `scripts/demo`.
-const NOT_SCENARIOS: [&str; 3] = ["lib.sh", "lib/", "demo/"];
 /// The tags of the scenarios that `.ci/run` includes.
 const CI_TAGS: [&str; 2] = ["--gate", "--ci"];
 /// A scenario that takes longer must give a reason.
@@ -29,9 +27,6 @@ pub struct Scenario<'a> {
 impl<'a> Scenario<'a> {
     fn parse(source: &'a Source) -> Option<Self> {
         let path = source.path.strip_prefix("cluster-tests/scenarios/")?;
-        if NOT_SCENARIOS.iter().any(|other| path.starts_with(other)) {
-            return None;
-        }
         let (topic, file) = path.rsplit_once('/').unwrap_or(("", path));
         let lab = source.text.lines().find(|line| line.starts_with("# lab:")).unwrap_or("");
         Some(Self { topic, name: file.strip_suffix(".sh")?, lab })
@@ -71,7 +66,7 @@ pub fn check_topics(scenarios: &[Scenario<'_>], topics: &str) -> Vec<String> {
         if !is_topic(topic) {
             violations.push(format!(
                 "{name}.sh lies in no topic: move it to a folder that \
-                 cluster-tests/scenarios/topics lists"
+                 cluster-tests/scenario-topics lists"
             ));
         }
         // `scripts/test` takes both topics and scenarios by their bare names.

@@ -13,7 +13,7 @@ fn refusal(status: &Value) -> Option<String> {
     fs::write(dir.path().join("version"), version.to_string()).unwrap();
     fs::write(dir.path().join("status"), status.to_string()).unwrap();
     let script = r#"
-        . "$1/scripts/lib.sh"
+        . "$1/scripts/lib/common.sh"
         eval "$(fill_in "$1/scripts/packaging/lifecycle.sh" "$2" 9.9.9)"
         lvs-agent() { cat "$1"; }
         check_compatible"#;

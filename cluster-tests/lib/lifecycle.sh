@@ -2,7 +2,7 @@
 # shellcheck shell=bash
 
 DATA=/var/lib/lvs-agent
-CLUSTER_FILE=$(readlink -f "$(dirname "${BASH_SOURCE[0]}")/../../cluster.toml")
+CLUSTER_FILE=$(readlink -f "$(dirname "${BASH_SOURCE[0]}")/../cluster.toml")
 
 voters() { status "$1" '.cluster.voters | join(" ")'; }
 has_quorum() { [ "$(status "$1" .cluster.quorum)" = true ]; }

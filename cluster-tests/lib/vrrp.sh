@@ -10,7 +10,7 @@ SIX=()
 rules() {
   printf '%s\n' '[vip.vrrp]' "$@" >"$SCRATCH/vrrp"
   {
-    sed "/^interface = /r $SCRATCH/vrrp" "$(dirname "${BASH_SOURCE[0]}")/../../cluster.toml"
+    sed "/^interface = /r $SCRATCH/vrrp" "$(dirname "${BASH_SOURCE[0]}")/../cluster.toml"
     printf '%s\n' '' '[[vip]]' 'name = "six"' "addresses = [\"$V6${SIX_PREFIX:-}\"]" 'interface = "eth0"' '[vip.vrrp]' 'vrid = 52' 'link_local = "fe80::52"' \
       'priorities = { d1 = 200 }' "${SIX[@]}"
     grep '^sync' "$SCRATCH/vrrp"

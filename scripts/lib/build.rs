@@ -8,7 +8,7 @@ use std::{
 };
 
 fn main() {
-    emit("rerun-if-changed=scripts/build.rs");
+    emit("rerun-if-changed=scripts/lib/build.rs");
     emit("rerun-if-env-changed=LVS_AGENT_COMMIT");
     if env::var_os("LVS_AGENT_COMMIT").is_none()
         && let Some(commit) = checked_out_commit()

@@ -1,7 +1,7 @@
 # Library for scenarios that run the examples of the manual's recipes.
 # shellcheck shell=bash
 
-MANUAL=$(dirname "${BASH_SOURCE[0]}")/../../../docs
+MANUAL=$(dirname "${BASH_SOURCE[0]}")/../../docs
 # example PAGE HEADING LANGUAGE [N]: prints the Nth code block in that language below the heading
 # that starts with these words, with the lab's names for the directors.
 example() {

@@ -1,7 +1,7 @@
-# Shared by the scripts in this directory: finds the project, installs missing tools, and builds.
+# Shared by the scripts: finds the project, installs missing tools, and builds.
 # shellcheck shell=bash
 
-ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 # Clusters of this commit must upgrade node by node. The robustness test mixes it with the new build.
 LAST_RELEASE=d68edf08
 CACHE=${XDG_CACHE_HOME:-$HOME/.cache}/lvs-agent
@@ -191,7 +191,7 @@ host_triple() { rustc -vV | sed -n 's/^host: //p'; }
 build_programs() {
   local names=("${@:2}") selected=(--workspace --features shared-build)
   [ "$1" = dev ] || selected=(-p cluster-tests -p lvs-agent -p lvs-fuzz -p lvs-robustness --features testing)
-  [ "$1" != lab ] || local -x RUSTC_WRAPPER=${RUSTC_WRAPPER:-$ROOT/scripts/rustc-fixed-address}
+  [ "$1" != lab ] || local -x RUSTC_WRAPPER=${RUSTC_WRAPPER:-$ROOT/scripts/lib/rustc-fixed-address}
   static_cargo "$1" build "${selected[@]}" "${names[@]/#/--bin=}"
 }
 
@@ -256,10 +256,9 @@ web_tools() {
     quietly "installing the web page's test tools" npm --prefix "$folder" ci --ignore-scripts --no-audit --no-fund
 }
 
-# A scenario is the file TOPIC/NAME.sh. The file `topics` names and describes the topics, and the
-# other folders hold libraries and fixtures.
+# A scenario is the file TOPIC/NAME.sh. cluster-tests/scenario-topics names and describes the topics.
 SCENARIOS=$ROOT/cluster-tests/scenarios
-topics() { cut -d ' ' -f 1 "$SCENARIOS/topics"; }
+topics() { cut -d ' ' -f 1 "$ROOT/cluster-tests/scenario-topics"; }
 
 scenarios_of() { # TOPIC…: prints the names of their scenarios
   local topic
@@ -272,7 +271,7 @@ scenario_file() { # NAME: prints the scenario's path
   local topic
   while read -r topic _; do
     if [[ $1 != */* && -r $SCENARIOS/$topic/$1.sh ]]; then echo "$SCENARIOS/$topic/$1.sh" && return; fi
-  done <"$SCENARIOS/topics"
+  done <"$ROOT/cluster-tests/scenario-topics"
   die 2 "no scenario $1 (scripts/lab scenario --list)"
 }
 
@@ -289,7 +288,7 @@ wishes() {
 same_lab() { sed -E 's/--(timeout [0-9]+|both-kernels|alone|real-too|figures|rarely|gate|ci) *//g; s/ *$//' <<<"$*"; }
 
 # accelerator IMAGE: prints kvm if a kernel boots under KVM, otherwise tcg. In some virtual machines
-# /dev/kvm exists and runs firmware, but kernels hang. IMAGE comes from scripts/vm-image, whose
+# /dev/kvm exists and runs firmware, but kernels hang. IMAGE comes from scripts/lib/vm-image, whose
 # kernel logs to the serial port.
 accelerator() {
   local work pid tries found=tcg

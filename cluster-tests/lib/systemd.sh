@@ -1,7 +1,7 @@
 # Library for running the agent as a service, under a real systemd on a lab host.
 # shellcheck shell=bash
 
-unit=$(dirname "${BASH_SOURCE[0]}")/../../../scripts/debian/lvs-agent.service
+unit=$(dirname "${BASH_SOURCE[0]}")/../../scripts/packaging/debian/lvs-agent.service
 agent=$(readlink -f "$(command -v lvs-agent)")
 init=/lib/systemd/systemd
 [ -x $init ] || give_up "systemd is not installed"

@@ -2,7 +2,7 @@
 # lab with --images, runc and python3-yaml.
 # shellcheck shell=bash
 
-EXAMPLES=$(readlink -f "$(dirname "${BASH_SOURCE[0]}")/../../../examples/containers")
+EXAMPLES=$(readlink -f "$(dirname "${BASH_SOURCE[0]}")/../../examples/containers")
 # runc fails for a process that starts at the kernel's time 0, which virtual time may still be.
 sleep 0.1
 

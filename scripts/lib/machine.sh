@@ -1,4 +1,4 @@
-# Sourced after lib.sh: checks that this machine can build and run the lab, before anything is compiled.
+# Sourced after common.sh: checks that this machine can build and run the lab, before anything is compiled.
 # shellcheck shell=bash
 
 # Tools, as COMMAND:DEBIAN_PACKAGE. The demo needs only the first list.

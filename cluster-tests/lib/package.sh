@@ -1,21 +1,21 @@
 # Sourced after lib/systemd.sh by scenarios that install packages with the real dpkg, rpm and dnf.
 # shellcheck shell=bash
 
-project=$(readlink -f "$(dirname "${BASH_SOURCE[0]}")/../../..")
+project=$(readlink -f "$(dirname "${BASH_SOURCE[0]}")/../..")
 
 # build_package NAME TREE PROGRAM: writes $SCRATCH/NAME.deb with the maintainer scripts, conffiles
-# and other files of TREE's scripts/debian. It has no documentation and no Depends.
+# and other files of TREE's scripts/packaging/debian. It has no documentation and no Depends.
 build_package() (
   set -e
   local tree=$2 root=$SCRATCH/$1.root version from to
-  . "$tree/scripts/lib.sh"
+  . "$tree/scripts/lib/common.sh"
   version=$(declared_version)
   mkdir -p "$root/DEBIAN" "$root/usr/sbin"
   strip -o "$root/usr/sbin/lvs-agent" "$3"
-  while read -r from to; do install -D -m 644 "$tree/scripts/debian/$from" "$root/$to"; done <"$tree/scripts/debian/files"
-  cp "$tree/scripts/debian/conffiles" "$root/DEBIAN/"
+  while read -r from to; do install -D -m 644 "$tree/scripts/packaging/debian/$from" "$root/$to"; done <"$tree/scripts/packaging/debian/files"
+  cp "$tree/scripts/packaging/debian/conffiles" "$root/DEBIAN/"
   printf '%s\n' 'Package: lvs-agent' "Version: $version" 'Architecture: all' 'Maintainer: lab <lab@example.org>' 'Description: lab build' >"$root/DEBIAN/control"
-  write_maintainer_scripts "$tree/scripts/debian" "$root/usr/sbin/lvs-agent" "$version" "$root/DEBIAN"
+  write_maintainer_scripts "$tree/scripts/packaging/debian" "$root/usr/sbin/lvs-agent" "$version" "$root/DEBIAN"
   dpkg-deb -Znone --build "$root" "$SCRATCH/$1.deb" >/dev/null
   rm -r "$root"
 )

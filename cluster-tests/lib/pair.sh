@@ -1,7 +1,7 @@
 # Library for a pair of directors that is configured as docs/two-nodes.md says.
 # shellcheck shell=bash
 
-PAGE=$(dirname "${BASH_SOURCE[0]}")/../../../docs/two-nodes.md
+PAGE=$(dirname "${BASH_SOURCE[0]}")/../../docs/two-nodes.md
 # block FIRST_LINE [HEADING]: prints the page's first code block that starts with this line, after
 # the heading if one is given, with the real token.
 block() {

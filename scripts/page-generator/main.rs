@@ -52,7 +52,7 @@ fn workspace_root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .ancestors()
         .nth(2)
-        .expect("the crate is in scripts/pages")
+        .expect("the crate is in scripts/page-generator")
         .to_owned()
 }
 

@@ -93,7 +93,7 @@ form_with() {
   forget_all
   on d1 sed -i '/^timing = /d' /etc/lvs-agent/agent.toml
   setting d1 "timing = \"$1\""
-  form-cluster "$(dirname "${BASH_SOURCE[0]}")/../../cluster.toml" || give_up "no cluster with timing $1"
+  form-cluster "$(dirname "${BASH_SOURCE[0]}")/../cluster.toml" || give_up "no cluster with timing $1"
   wait_healthy
 }
 
