@@ -1,5 +1,5 @@
-# Deploys to one real server at a time, while it is drained. A failure stops the run and leaves that
-# server drained.
+# Deploys to one real server at a time, while it is drained. A failure stops the run and that
+# server gets no clients.
 #
 #   ansible-playbook -i site/hosts.yml deploy.yml -e '{"deploy_command": "systemctl restart nginx"}'
 - name: Deploy without failing a request

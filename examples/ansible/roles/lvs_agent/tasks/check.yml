@@ -10,19 +10,29 @@
     quiet: true
   run_once: true
 
-# The next task hides its errors, so this one reports a missing file or a faulty template.
-- name: Check the cluster file and the names of the secrets
+- name: Check the secrets
   ansible.builtin.assert:
     that:
-      - __lvs_agent_cluster_source | trim | length > 0
       - __lvs_agent_secret_files | reject('match', '(check-secrets/)?[A-Za-z0-9][A-Za-z0-9_.-]*$') | list | length == 0
       - __lvs_agent_secret_files | select('in', ['agent.toml', 'cluster.toml']) | list | length == 0
       - not __lvs_agent_enrols or lvs_agent_enrol_secret | trim | length >= 32
     quiet: true
 
-# Read once, so that every director stores the text that was verified.
+# Read once, so that every director stores the text that was verified. Ansible's message about a faulty
+# template quotes all of it, with any credentials.
 - name: Read the cluster file
   ansible.builtin.set_fact:
     __lvs_agent_cluster_text: "{{ __lvs_agent_cluster_source | string }}"
   run_once: true
   no_log: true
+  register: __lvs_agent_read
+  ignore_errors: true
+
+- name: Require a cluster file
+  ansible.builtin.assert:
+    that: __lvs_agent_read is succeeded and __lvs_agent_cluster_text | trim | length > 0
+    fail_msg: >-
+      {{ lvs_agent_cluster_file }} is missing or empty, or its template has an error. Ansible's message may quote
+      credentials; to see it, run `ansible HOST -i INVENTORY -m debug -a "msg={{ '{{' }} lookup('template', 'FILE') }}"`.
+    quiet: true
+  run_once: true

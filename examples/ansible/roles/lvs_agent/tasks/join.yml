@@ -1,5 +1,10 @@
+# A reinstalled node gets its labels back, by which pools select it.
 - name: Create a token for this node
-  ansible.builtin.command: lvs-agent token create --json --ttl 10m --roles {{ __lvs_agent_roles | join(',') }}
+  ansible.builtin.command: >-
+    lvs-agent token create --json --ttl 10m --roles {{ __lvs_agent_roles | join(',') }}
+    {% for node in __lvs_agent_status.nodes if node.name == lvs_agent_node | lower %}
+    {% for name, value in (node.labels | default({})).items() %} --label {{ (name ~ '=' ~ value) | quote }}{% endfor %}
+    {% endfor %}
   delegate_to: "{{ __lvs_agent_director }}"
   register: __lvs_agent_token
   when: not ansible_check_mode

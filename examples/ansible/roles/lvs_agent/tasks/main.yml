@@ -26,6 +26,17 @@
   ansible.builtin.include_tasks: files.yml
   when: lvs_agent_scripts | length + __lvs_agent_secret_files | length > 0
 
+# Without that role the node gives up the VIP on lo, which would break its connections.
+- name: Drain a director that stops being a real server
+  ansible.builtin.include_tasks: drain.yml
+  when:
+    - __lvs_agent_is_director and 'real-server' not in __lvs_agent_roles
+    - __lvs_agent_previous_toml is search('(?m)^roles = .*"real-server"')
+    - __lvs_agent_before.rc == 0
+    - servers | selectattr('node', 'eq', lvs_agent_node | lower) | list | length > 0
+  vars:
+    servers: "{{ (__lvs_agent_before.stdout | from_json).services | map(attribute='servers') | flatten }}"
+
 - name: Write the settings
   ansible.builtin.import_tasks: settings.yml
 
