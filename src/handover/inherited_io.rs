@@ -6,42 +6,21 @@
 //! with a reset, which closes the entry.
 
 use super::{
+    drained::DrainedServers,
     stranded_io::{REPLY_TIME, SETTLE_DELAY, prompt_paced},
-    transits::GroupNames,
 };
 use lvs_base::tasks::blocking;
 use lvs_kernel::{
     Connection,
     io::{Ends, PromptKind, inherited_connections},
 };
-use lvs_model::{Halt, Listener, Protocol, ServiceName, state::ClusterState};
+use lvs_model::{Listener, Protocol, state::ClusterState};
 use std::{collections::BTreeSet, net::IpAddr};
 use tokio::time::sleep;
 
 /// A client in TIME-WAIT first acknowledges, and the server's reset ends that state. The third
 /// round allows for a lost packet.
 const ROUNDS: usize = 3;
-
-/// The addresses of drained servers, each with its service.
-pub(super) type DrainedServers = BTreeSet<(ServiceName, IpAddr)>;
-
-/// The servers of the `held` groups that are drained, or are draining after their removal.
-pub(super) fn drained_servers(state: &ClusterState, held: &GroupNames) -> DrainedServers {
-    let mut drained = DrainedServers::new();
-    for (target, overrides) in state.maintenance.iter() {
-        if overrides.halt.is_some_and(|halt| halt.value == Halt::Drained)
-            && let Some((service, server)) = state.rules.server(target)
-        {
-            drained.insert((service.name.clone(), server.address));
-        }
-    }
-    for (service, removed) in state.draining.by_service() {
-        drained.extend(removed.iter().map(|one| (service.clone(), one.server.address)));
-    }
-    let services = &state.rules.services;
-    drained.retain(|(name, _)| services.get(name).is_some_and(|found| held.contains(&found.vip)));
-    drained
-}
 
 /// The VIP, port and server of the connections in question. Port 0 stands for any.
 fn paths(state: &ClusterState, drained: &DrainedServers) -> BTreeSet<(IpAddr, u16, IpAddr)> {

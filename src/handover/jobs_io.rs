@@ -15,7 +15,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// A revision of which the kernel rejects any part never counts as applied.
+/// A revision of which the kernel rejects any part never counts as applied, so the wait is bounded.
 const PROGRAMMING_TIMEOUT: Duration = Duration::from_secs(10);
 /// A new IPv6 address becomes local a moment after it was added.
 const ADDRESS_DELAY: Duration = Duration::from_millis(100);
@@ -27,7 +27,9 @@ pub(super) struct Jobs {
     cleanups: JoinSet<()>,
     /// A copy starts a sync daemon on `lo` if none runs.
     may_have_daemon: bool,
+    /// Changes after a copy that another director has asked for before a move.
     prepared: watch::Receiver<()>,
+    /// The connections that have ended on former holders.
     reported: watch::Receiver<Vec<Ends>>,
 }
 
@@ -70,7 +72,8 @@ impl Jobs {
     }
 
     /// Removes what the copies have left behind, once no group arrives and no copy runs.
-    pub async fn tidy_up(&mut self, is_arriving: bool) {
+    pub async fn tidy_up(&mut self) {
+        let is_arriving = !self.handovers.transits.borrow().arriving().is_empty();
         if is_arriving || !self.copies.is_empty() {
             self.may_have_daemon = true;
         } else if take(&mut self.may_have_daemon) {

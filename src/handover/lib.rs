@@ -16,6 +16,7 @@
 //! what `Gaps` says that sync has missed.
 
 mod copy_io;
+mod drained;
 mod ended;
 mod filter_io;
 mod gaps;

@@ -2,8 +2,8 @@
 //! No I/O.
 
 use super::{
+    drained::{DrainedServers, drained_servers},
     groups::{Cached, Forwarded, vips},
-    inherited_io::{DrainedServers, drained_servers},
     places::{Places, sightings},
     rivals::Rivals,
     transits::{GroupNames, Transits},
@@ -53,7 +53,6 @@ pub struct Plan {
     pub has_moves: bool,
     /// The groups whose services the reconciler must keep in IPVS, once `rules` are in force.
     pub in_transit: GroupNames,
-    pub is_arriving: bool,
     pub jobs: Vec<Job>,
     /// The time of the next step, unless an input changes before.
     pub deadline: Option<BootInstant>,
@@ -84,8 +83,9 @@ impl Planner {
         let (held, mut standby): (GroupNames, GroupNames) =
             reported.cloned().partition(|group| ownership[group].is_held());
 
-        let mut jobs = self.cleanups(state, &forwarded, &held, transits.held());
-        jobs.extend(self.copies(inputs, held, transits, now));
+        let held_before = transits.held().clone();
+        let mut jobs = self.cleanups(state, &forwarded, &held, &held_before);
+        jobs.extend(self.step_transits(inputs, held, transits, now));
         places.step(sightings(state, view, me, ownership), now);
         jobs.extend(unless_empty(places.take_due(now), Job::EndStranded));
 
@@ -104,7 +104,6 @@ impl Planner {
             rules,
             has_moves: !forwarded.all.is_empty() && state.directors().nth(1).is_some(),
             in_transit,
-            is_arriving: !arriving.is_empty(),
             jobs,
             deadline: transits.deadline().into_iter().chain(places.deadline()).min(),
         }
@@ -128,8 +127,9 @@ impl Planner {
         jobs.into_iter().flatten().collect()
     }
 
-    /// The jobs for connections that another director has seen, and this one may lack.
-    fn copies(
+    /// Records where each group is now. Returns the jobs for connections that another director has
+    /// seen, and this one may lack.
+    fn step_transits(
         &mut self,
         inputs: &Inputs,
         held: GroupNames,

@@ -42,6 +42,7 @@ pub async fn run(
         transits.mark_unchanged();
         let now = BootClock.now();
         let mut plan = step(&mut planner, &inputs, &handovers, &jobs, now);
+        // These go first, because nftables may keep the rules waiting.
         for job in plan.jobs {
             jobs.start(job, now);
         }
@@ -49,11 +50,12 @@ pub async fn run(
         if !plan.rules.paused.is_empty() && !schedules_mid_stream() {
             plan.rules.paused.clear();
         }
-        if !filter.set(plan.rules, plan.has_moves).await {
+        let are_rules_in_force = filter.set(plan.rules, plan.has_moves).await;
+        if !are_rules_in_force {
             plan.in_transit.clear();
         }
         send_if_changed(&handovers.in_transit, plan.in_transit);
-        jobs.tidy_up(plan.is_arriving).await;
+        jobs.tidy_up().await;
 
         let due = plan.deadline.map(|deadline| sleep(deadline - BootClock.now()));
         // All arms are cancel-safe. A closed watch means that the worker is ending.

@@ -144,6 +144,7 @@ impl Transits {
         self.leaving.keys().cloned().collect()
     }
 
+    /// The groups that are announced or just taken, and whose connections are not copied yet.
     pub fn arriving(&self) -> GroupNames {
         self.arriving.keys().cloned().collect()
     }
@@ -214,6 +215,16 @@ mod tests {
         assert_eq!(transits.deadline(), Some(at(2) + RECENT_FOR));
         step(&mut transits, Some("me"), 122);
         assert_eq!((transits.recent(), transits.deadline()), (GroupNames::new(), None));
+    }
+
+    #[test]
+    fn move_between_two_other_directors_is_reported_once() {
+        let mut transits = Transits::default();
+        let passed = [Some("d1"), None, Some("d3"), Some("d3"), Some("me")].map(|holder| {
+            step(&mut transits, holder, 1);
+            transits.take_passed_by().len()
+        });
+        assert_eq!(passed, [0, 0, 1, 0, 0]);
     }
 
     #[test]

@@ -103,9 +103,9 @@ impl MachineResponse {
     pub fn events(self) -> Result<(Vec<Event>, ProgressByReceiver), String> {
         match self {
             // Skips the kinds of later releases.
-            Self::EventsAsJson(events, handed_over) => Ok((
+            Self::EventsAsJson(events, notify_progress) => Ok((
                 events.iter().filter_map(|json| serde_json::from_str(json).ok()).collect(),
-                handed_over,
+                notify_progress,
             )),
             _ => Err(UNEXPECTED_RESPONSE.to_owned()),
         }

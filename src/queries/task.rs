@@ -63,7 +63,7 @@ pub struct Machine {
     pub report: watch::Receiver<ReconcileReport>,
     pub withdrawn: watch::Receiver<bool>,
     pub events: EventLog,
-    pub handed_over: watch::Receiver<ProgressByReceiver>,
+    pub notify_progress: watch::Receiver<ProgressByReceiver>,
     pub vip_prober: VipProber,
     pub conditions: ConditionBoard,
     pub restart_lock: PathBuf,
@@ -101,7 +101,10 @@ impl Machine {
                     .into_iter()
                     .filter_map(|event| serde_json::to_string(&event).ok())
                     .chain(serde_json::to_string(&self.events.alarm_report()).ok());
-                Ok(MachineResponse::EventsAsJson(json.collect(), self.handed_over.borrow().clone()))
+                Ok(MachineResponse::EventsAsJson(
+                    json.collect(),
+                    self.notify_progress.borrow().clone(),
+                ))
             }
             MachineQuery::Restarting => {
                 let lock = self.restart_lock.clone();

@@ -225,8 +225,9 @@ impl Holder {
 
     // --- Requests and responses ---
 
-    /// After a round that no majority answered, this is a pre-vote. A real request would collect
-    /// promises from the reachable minority and block a candidate that can reach a majority.
+    /// This is a pre-vote while another director has precedence, and after a round that no majority
+    /// answered. A real request would then collect promises from the reachable minority, and block a
+    /// candidate that can reach a majority.
     fn request(&mut self, now: BootInstant, effects: &mut Vec<HolderEffect>) {
         let Some(voters) = self.lease.voters(now) else { return };
         let was_silent = self.responses.take_silence(voters);
@@ -238,7 +239,7 @@ impl Holder {
     }
 
     fn renew(&mut self, now: BootInstant, effects: &mut Vec<HolderEffect>) {
-        self.lease.release_failed_renewal(effects);
+        self.lease.simulate_early_release(effects);
         self.request(now, effects);
         self.seek_fitter(effects);
         self.seek_target(now, effects);
@@ -331,7 +332,7 @@ impl Holder {
                 self.quorum.on_majority();
                 self.candidacy.on_won();
             }
-            Won::Renewal => self.quorum.on_majority(),
+            Won::Renewal | Won::Late => self.quorum.on_majority(),
         }
     }
 

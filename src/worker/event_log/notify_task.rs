@@ -167,7 +167,7 @@ pub struct Notifications {
     /// The conditions that may become alerts, once they are known.
     pub conditions: watch::Receiver<Option<Vec<Condition>>>,
     /// This node's progress, for the other members.
-    pub handed_over: watch::Sender<ProgressByReceiver>,
+    pub notify_progress: watch::Sender<ProgressByReceiver>,
 }
 
 impl Notifications {
@@ -177,7 +177,7 @@ impl Notifications {
             // A reload may have removed the last receiver, which another member must take over.
             self.machine.conditions.set("notifications", None::<Fault>);
             self.machine.events.report_ledgers(Ledgers::new());
-            send_if_changed(&self.handed_over, ProgressByReceiver::new());
+            send_if_changed(&self.notify_progress, ProgressByReceiver::new());
             // An earlier release may have left a webhook's token in the file.
             self.save(PROGRESS_FILE, &ProgressByReceiver::new()).await;
             return shutdown.cancelled().await;
@@ -411,7 +411,7 @@ impl Notifications {
     /// Queues what is due, posts failures, and shares and saves the progress.
     async fn publish(&self, receivers: &mut [Receiver], saved: &mut Saved) {
         self.queue_due(receivers, &mut saved.ledgers).await;
-        let mut handed_over = ProgressByReceiver::new();
+        let mut notify_progress = ProgressByReceiver::new();
         let mut alerts = OpenAlerts::new();
         let mut problems = Vec::new();
         let mut cut_off = BTreeSet::new();
@@ -422,19 +422,19 @@ impl Notifications {
             if unreachable_since.is_some_and(|since| since.elapsed() >= UNREACHABLE_FOR) {
                 cut_off.insert(key.clone());
             }
-            handed_over.insert(key.clone(), notifier.progress(done_unix_ms));
-            handed_over.extend([proof(target, &self.machine.me)]);
+            notify_progress.insert(key.clone(), notifier.progress(done_unix_ms));
+            notify_progress.extend([proof(target, &self.machine.me)]);
             alerts.extend((!open.is_empty()).then(|| (key.clone(), open)));
             problems.extend(problem.map(|error| notify_failed(target, &error)));
         }
         self.machine.conditions.set("notifications", problems);
         // The others then act as after a partition: one of them resumes, and this node keeps trying.
-        let mut claimed = handed_over.clone();
+        let mut claimed = notify_progress.clone();
         claimed.retain(|key, _| !cut_off.contains(key));
-        send_if_changed(&self.handed_over, claimed);
-        if handed_over != saved.progress {
-            self.save(PROGRESS_FILE, &handed_over).await;
-            saved.progress = handed_over;
+        send_if_changed(&self.notify_progress, claimed);
+        if notify_progress != saved.progress {
+            self.save(PROGRESS_FILE, &notify_progress).await;
+            saved.progress = notify_progress;
         }
         if alerts != saved.alerts {
             self.save(ALERTS_FILE, &alerts).await;

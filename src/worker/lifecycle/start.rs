@@ -1,12 +1,11 @@
-//! Starts a member's subsystems, each from the outputs of those before it.
+//! Starts a member's subsystems in order, each from the outputs of those before it.
 //!
-//! ```text
-//! membership ─▶ health ─▶ director ─┬─▶ reconciler ─▶ report ─┐
-//!               monitors ─▶ ▲       ├─▶ bgp                   ├─▶ read by all, in `Context`
-//!     records ─▶ moves ─────╯       ╰─▶ hooks ─▶ gossip ─▶ view
-//! ```
-//! A subsystem creates the channels that it writes, and returns only their receivers. Gossip and the
-//! reconciler close the circle: their outputs exist first, and they start last.
+//! A subsystem creates the channels that it writes, and returns their receivers. The data flows in
+//! circles, so some outputs exist before their writer starts: the gossip view, the reconciler's report
+//! and the host's facts, which all read in `Context`, and the reports of BGP and of units.
+//!
+//! Senders leave a subsystem only where an operator's command writes too: `primaries` for `enable`,
+//! `self_reports` and the report for `withdraw`, and those in `Mover` for `switchover`.
 
 mod context;
 mod director;

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 /// Reverts the agent's remaining changes to the kernel. Returns their number.
 pub async fn restore_kernel(config: &AgentConfig) -> Result<usize, AdminError> {
-    let done = reconcile::restore_kernel(&config.data_dir)
+    let done = lvs_reconcile::restore_kernel(&config.data_dir)
         .await
         .map_err(|error| AdminError::Internal(with_sources(&error)));
     if let Err(error) = &done {

@@ -12,14 +12,13 @@ use lvs_model::{Fitness, NodeId};
 use std::{mem::take, time::Duration};
 
 /// ```text
-///            eligible             its turn
-///    Idle ─────────────▶ Waiting ──────────▶ Active
-///    │ ▲                  │   ▲               │  │
-///    │ ├─── ineligible ───╯   ╰─ round lost ──╯  │
-///    │ ╰────────── ineligible, or VIP removed ───╯
-///    ▼
-///  Retired
+///            eligible         its turn, or a `Seek`
+///    Idle ─────────────▶ Waiting ──────────────────▶ Active
+///     ▲                   │   ▲                       │  │
+///     ├─── ineligible ────╯   ╰─── not won (yet) ─────╯  │
+///     ╰────────────── ineligible, or VIP removed ────────╯
 /// ```
+/// A node that is ineligible because it retires goes to `Retired` instead of `Idle`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum CandidacyPhase {
     Idle,
@@ -217,8 +216,8 @@ impl Candidacy {
         until.saturating_sub(promise_duration(self.timing.ttl))
     }
 
-    /// Moves the next request to the end of the local voter's promise to another node, which may
-    /// also have moved earlier.
+    /// The local voter's promise to another node ends at `until`. A request that is due waits for
+    /// that, and a later one is brought forward.
     pub fn on_promised_until(&mut self, until: BootInstant, now: BootInstant) {
         let CandidacyPhase::Waiting { retry_at } = self.phase else { return };
         let turn = self.delayed(self.rank.turn(until, self.timing));

@@ -97,7 +97,7 @@ pub enum HolderEffect {
 pub enum HolderState {
     /// Not eligible or not ready.
     Idle,
-    /// Trying to win the lease.
+    /// Trying to win the lease: waiting for its turn, or for responses.
     Requesting,
     Holding {
         /// Lease expiry on this node's clock.

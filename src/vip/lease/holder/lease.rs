@@ -30,8 +30,9 @@ pub(super) const MAX_EPOCH_STEP: u64 = 1 << 20;
 ///    ╰──────────── the driver confirms ─────────────── Removing ◀── New
 /// ```
 ///
-/// The VIP is installed only in `Holding`. `Release` is sent only on the two ways into `Free`, and
-/// closes all rounds, so that no late grant counts.
+/// The VIP is installed only in `Holding`. `Release` is sent only on the way into `Free`, and closes
+/// all rounds, so that no late grant counts. Two short cuts to `Free` release nothing: after a
+/// pre-vote, and when VRRP or fallback mode keeps the VIP.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum LeasePhase {
     /// The guard has just started. A previous one may have left the VIP behind, and any message
@@ -54,8 +55,9 @@ pub(super) enum Won {
     /// The newest round, which only asked what the voters would say.
     PreVote,
     Lease,
-    /// A renewal, or a round that has come too late to matter.
     Renewal,
+    /// A round that adds nothing to the lease, or has come after its end.
+    Late,
 }
 
 /// What a refusal has decided.
@@ -173,7 +175,8 @@ impl Lease {
 
     /// Sends a request to every voter. `now` must be read before sending.
     pub fn request(&mut self, pre_vote: bool, now: BootInstant, effects: &mut Vec<HolderEffect>) {
-        let Some(membership) = self.membership.at(now) else { return };
+        let is_removing = matches!(self.phase, LeasePhase::New | LeasePhase::Removing);
+        let Some(membership) = self.membership.at(now).filter(|_| !is_removing) else { return };
         self.renews_soon = false;
         let params =
             RoundParams { ttl: self.timing.ttl, pre_vote, addresses: self.addresses.wanted() };
@@ -253,7 +256,7 @@ impl Lease {
         effects: &mut Vec<HolderEffect>,
     ) -> Won {
         let (won, epoch) = match self.phase {
-            // `Free` has no open round unless the simulation disables `dead_rounds`.
+            // `Free` has no open round but pre-votes, unless the simulation disables `dead_rounds`.
             LeasePhase::Requesting | LeasePhase::Free => {
                 self.epoch = self.epoch.saturating_add(1);
                 self.epoch_unknown_until = Some(self.rounds.last());
@@ -267,7 +270,7 @@ impl Lease {
                 (Won::Renewal, epoch)
             }
             LeasePhase::New | LeasePhase::Holding { .. } | LeasePhase::Removing => {
-                return Won::Renewal;
+                return Won::Late;
             }
         };
         self.addresses.lease(addresses);
@@ -411,7 +414,7 @@ impl Lease {
     }
 
     /// Deliberately breaks holder rule 5. Enabled only by the simulation.
-    pub fn release_failed_renewal(&mut self, effects: &mut Vec<HolderEffect>) {
+    pub fn simulate_early_release(&mut self, effects: &mut Vec<HolderEffect>) {
         if !self.toggles.no_release_while_holding
             && self.rounds.newest().is_some_and(|tally| self.result(tally) != RoundResult::Won)
         {

@@ -80,7 +80,7 @@ async fn task_exit_stops_the_member_and_names_the_task() {
             report: report.subscribe(),
             withdrawn: withdrawn.subscribe(),
             events: lvs_events::EventLog::open(dir.path(), cluster.raft().cluster_id()),
-            handed_over: watch::Sender::default().subscribe(),
+            notify_progress: watch::Sender::default().subscribe(),
             vip_prober: Default::default(),
             conditions: lvs_host::ConditionBoard::new(config.node.clone()),
             restart_lock: dir.path().join(lvs_api::RESTART_LOCK),

@@ -26,8 +26,10 @@ pub(super) fn start(context: &Context<'_>, machine: Machine) -> Mover {
         guard: guard.handle.clone(),
         ownership: guard.ownership.clone(),
         switched_over: guard.switched_over.clone(),
+        // Each handover writes these two.
         moved_off: watch::Sender::default(),
         planned_until: watch::Sender::default(),
+        // `hooks` runs the units, and `director` tells them which groups are about to go.
         resources: Resources::default(),
     };
     context.run("preparing to stop", |stop| {

@@ -40,7 +40,7 @@ impl Reconciler {
         let inputs = InputSource::new(decisions, context.raft().priority_state())
             .with_transits(handovers.in_transit.subscribe());
         let reconcile =
-            reconcile::run(linux, owned, inputs, report.clone(), BootClock, stop.clone());
+            lvs_reconcile::run(linux, owned, inputs, report.clone(), BootClock, stop.clone());
         // A withdrawn node does not program the kernel.
         let running = (!*withdrawn.borrow()).then(|| {
             let _entered = threads.kernel.enter();

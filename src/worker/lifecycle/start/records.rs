@@ -31,7 +31,7 @@ pub(super) fn start(
     };
     context.run("events", |stop| event_log::run(sources, context.events.clone(), stop));
 
-    let (progress, handed_over) = watch::channel(ProgressByReceiver::new());
+    let (progress, notify_progress) = watch::channel(ProgressByReceiver::new());
     let machine = Machine {
         me: context.me(),
         state: raft.state(),
@@ -39,7 +39,7 @@ pub(super) fn start(
         report: context.report.clone(),
         withdrawn: context.parts.withdrawn.subscribe(),
         events: context.events.clone(),
-        handed_over,
+        notify_progress,
         vip_prober: vip_prober.clone(),
         conditions: context.parts.conditions.clone(),
         restart_lock: config.data_dir.join(lvs_api::RESTART_LOCK),
@@ -50,7 +50,7 @@ pub(super) fn start(
         cluster_id: identity.cluster_id.clone(),
         raft: raft.clone(),
         scripts: context.parts.scripts.clone(),
-        handed_over: progress,
+        notify_progress: progress,
         conditions: alarms,
     };
     let tasks = context.parts.tasks.clone();
