@@ -10,8 +10,6 @@
 #[cfg(test)]
 pub(crate) mod contract;
 pub mod cpu_deadline;
-#[cfg(any(test, feature = "testing"))]
-pub mod lab;
 mod linux;
 mod modules;
 pub(crate) mod proc_table;
@@ -22,7 +20,7 @@ pub mod replaced_keepalived;
 mod restrictions;
 pub mod tcp_sockets;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 pub use super::addresses::io::{
     address,

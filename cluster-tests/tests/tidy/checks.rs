@@ -11,9 +11,9 @@ const FOLDERS: [&str; 4] =
 const KEYWORDS: [&str; 8] = ["{", "!", "if", "then", "elif", "else", "while", "do"];
 
 pub fn check(source: &Source) -> Vec<String> {
-    let is_in = |paths: [&str; 2]| paths.iter().any(|path| source.path.starts_with(path));
+    let is_in = |paths: &[&str]| paths.iter().any(|path| source.path.starts_with(path));
     let mut violations = Vec::new();
-    if !is_in(FOLDERS) {
+    if !is_in(&FOLDERS) {
         return violations;
     }
     let mut start = 0;
@@ -30,7 +30,7 @@ pub fn check(source: &Source) -> Vec<String> {
                 {
                     "the check ends at `&&`, `||`, `|` or `&`: use a function, or two checks"
                 }
-                "trap" if names_exit(command) && !is_in(MAY_TRAP) => {
+                "trap" if names_exit(command) && !is_in(&MAY_TRAP) => {
                     "this trap replaces `finish`: use `at_exit`"
                 }
                 _ => continue,

@@ -31,7 +31,7 @@ const ASYNC_CODE: &[(&str, &str)] = &[
     ("src/worker/admin", "API handlers"),
     ("src/worker/lifecycle", "starts and stops the member"),
     ("src/worker/process.rs", "the worker's main loop"),
-    ("src/diagnostics/board.rs", "publishes on a watch channel"),
+    ("src/host/board.rs", "publishes on a watch channel"),
     ("src/worker/dispatch/wait.rs", "timers of the dispatch tasks"),
 ];
 

@@ -202,8 +202,7 @@ fn misplaced_scenarios_and_uncovered_topics_are_reported() {
     let two = "bgp routes\nalerts pages\n";
     for (path, options, topics, expected) in [
         ("bgp/b.sh", "", one, 0),
-        ("lib.sh", "", one, 0),
-        ("lib/a.sh", "", one, 0),
+        ("lib/b.sh", "", one, 1),
         ("b.sh", "", one, 1),
         ("alerts/b.sh", "", one, 1),
         ("bgp/deeper/b.sh", "", one, 1),

@@ -7,11 +7,11 @@
 //! cluster, directors, voters ──▶ VIP group ──▶ service ◀── its servers and their nodes
 //! ```
 
+use super::weight;
 use super::{
     Health, NodeStatus, ObservationStatus, Rotation, ServerStatus, ServiceStatus, Status,
     VerdictStatus, VipStatus,
 };
-use crate::describe::weight;
 use lvs_model::{Code, Condition, Halt, NodeName, Role, Scope, Severity, VipName};
 use schemars::JsonSchema;
 use serde::Serialize;

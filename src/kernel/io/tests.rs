@@ -5,7 +5,6 @@ use super::{
     contract::{
         await_firewall, dest, execute_ok, observe, options, run_suite, service, vip, weight,
     },
-    lab::{ipvs_sysctls, lab, print_figure, run, sysctls},
 };
 use crate::{
     AddressStep, DataPlane as _, Dest, DestKey, DriftCheck, Family, IpvsStep, IpvsUse, KernelStep,
@@ -14,6 +13,7 @@ use crate::{
     nftables::state::ConntrackUse,
     sysctls::settings::{ARP_SILENCE, RESCHEDULING, Setting},
 };
+use lab::{ipvs_sysctls, lab, print_figure, run, sysctls};
 use lvs_base::{
     clock::{BootClock, Clock as _},
     tasks::with_cpu_time,
@@ -22,6 +22,7 @@ use lvs_model::{ForwardMethod, Persistence, Protocol, Scheduler, SchedulerFlags,
 use std::{fs, net::IpAddr, path::Path, time::Duration};
 
 mod changes;
+pub(crate) mod lab;
 mod large_tables;
 mod method_change;
 mod partial_lists;

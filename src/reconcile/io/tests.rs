@@ -1,15 +1,16 @@
 //! Tests of the reconcile loop on a real kernel, with concurrent `ipvsadm` edits.
 
+#[path = "../../kernel/io/tests/lab.rs"]
+mod lab;
+
 use super::Owned;
 use crate::{
     InputSource, ReconcileInputs, ReconcileReport,
     fixture::{director, real_server, vip_name},
 };
+use lab::{ipvs_sysctls, lab, print_figure, run, sysctls};
 use lvs_base::clock::{BootClock, Clock as _};
-use lvs_kernel::io::{
-    Linux,
-    lab::{ipvs_sysctls, lab, print_figure, run, sysctls},
-};
+use lvs_kernel::io::Linux;
 use std::{path::Path, sync::Arc, time::Duration};
 use tokio::{sync::watch, task::JoinHandle, time::sleep};
 use tokio_util::sync::CancellationToken;

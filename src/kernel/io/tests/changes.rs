@@ -5,7 +5,7 @@ use crate::{
         address::{Addresses, interface_index},
         secondaries::PromoteSecondaries,
     },
-    io::lab::{lab, run},
+    io::tests::lab::{lab, run},
     links::io::changes::{DrainedChanges, LinkEvents, LinkState, NetworkChange, list},
 };
 use std::{fs, net::IpAddr, time::Duration};

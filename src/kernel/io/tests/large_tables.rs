@@ -8,9 +8,9 @@ use crate::{
         arp_entries,
         changes::carrier_of,
         gateways, has_ipv4_default_route,
-        lab::{lab, run},
         lans::lans,
         own_ipv6_addresses,
+        tests::lab::{lab, run},
     },
     routes::io::table::RouteQuery,
 };

@@ -6,7 +6,7 @@ use crate::{
     io::{
         Linux,
         contract::{dest, execute_ok, observe, options, vip},
-        lab::{lab, run},
+        tests::lab::{lab, run},
     },
     sysctls::settings::RESCHEDULING,
 };

@@ -4,7 +4,7 @@ use crate::{
     Completeness, ConnectionList, ImportMode, SyncedConnection,
     io::{
         ImportResult, Ipvs, connections_to, import_connections,
-        lab::{lab, run},
+        tests::lab::{lab, run},
     },
 };
 use lvs_base::clock::{BootClock, Clock as _};

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     Family, FilteredDirector, FilteredService, NatEndpoint, OtherSenders, ReplyFilter, ReplyMark,
     ServiceKey,
-    io::lab::{lab, run},
+    io::tests::lab::{lab, run},
     nftables::{
         NftSocket, OwnTables,
         io::install,

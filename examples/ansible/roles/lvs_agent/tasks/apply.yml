@@ -40,7 +40,9 @@
 
     - name: Report why the cluster file is not in force
       ansible.builtin.fail:
-        msg: "{{ __lvs_agent_apply.stderr_lines }}"
+        msg: >-
+          {{ __lvs_agent_apply.stderr_lines + ['To remove or move a service or VIP on purpose, set lvs_agent_prune.
+          To accept other warnings, set lvs_agent_strict to false.'] }}
       when: not ansible_check_mode and __lvs_agent_apply.rc != 0
 
 # A reload obeys its file without verifying it. So a director gets the file only once it is in force,

@@ -6,7 +6,7 @@ use crate::{
         TICKET_LIFETIME,
         tables::{TableProtocol, tables},
     },
-    io::lab::{lab, run},
+    io::tests::lab::{lab, run},
     links::io::packet::arp_socket,
     netlink::frame::{attributes_of, text_of},
     nftables::{

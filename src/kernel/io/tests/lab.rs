@@ -2,8 +2,6 @@
 //! are ignored and named `in_lab_…`, by which `cluster-tests/kernel-tests.sh` finds them. Their
 //! deadlines rely on the lab's virtual time.
 
-#![expect(clippy::unwrap_used, clippy::print_stdout, reason = "only tests use this")]
-
 use std::{
     fs,
     path::{Path, PathBuf},
