@@ -13,8 +13,10 @@ __lvs_agent_toml: "{{ lookup('ansible.builtin.template', 'agent.toml.j2') }}"
 __lvs_agent_secret_files: >-
   {{ lvs_agent_secrets | combine({'enrol.secret': lvs_agent_enrol_secret} if __lvs_agent_enrols else {}) }}
 __lvs_agent_script_directory: "{{ lvs_agent_settings.scripts.directory | default('/etc/lvs-agent/checks') }}"
+# Empty after an error. With -vvv, Ansible would print a faulty template despite no_log.
 __lvs_agent_cluster_source: >-
-  {{ lookup('template' if lvs_agent_cluster_file.endswith('.j2') else 'file', lvs_agent_cluster_file) | string }}
+  {{ lookup('template' if lvs_agent_cluster_file.endswith('.j2') else 'file', lvs_agent_cluster_file, errors='ignore')
+     | default('', true) | string }}
 
 # A line of agent.toml with a setting that the role's variables may lack.
 __lvs_agent_own_setting: '(?m)^(?!\s*(#|$|(node|roles|address)\s*=))'
