@@ -12,7 +12,7 @@ use crate::{
         step::{Invariant, Who},
         topology::Host,
     },
-    run::{faults, state::Run},
+    run::{faults, ledger::Register, state::Run},
 };
 use anyhow::Result;
 use std::{
@@ -90,12 +90,27 @@ fn echoes(mut stream: &TcpStream) -> bool {
     stream.write_all(b"x").and_then(|()| stream.read_exact(&mut [0])).is_ok()
 }
 
+/// While a server of a persistent service is drained, a failed one must leave IPVS so that its sticky
+/// clients can move. See "Open connections" in docs/server-failures.md.
+fn has_drained_sticky_server(run: &Run, group: Group) -> bool {
+    let is_drain = |register: &Register| match register {
+        Register::Halt(of, _) => *of == group,
+        Register::Maintenance(_) => true,
+        _ => false,
+    };
+    run.ledger.may(group, |config| config.persistent)
+        && run.ledger.registers().iter().any(|it| is_drain(it) && run.ledger.may_be_set(it))
+}
+
 /// Ends the faults, and requires that the connections still work. No plan's configuration asks for
 /// a reset.
 pub fn judge(run: &mut Run, connections: &Connections) -> Result<()> {
     faults::end_all(run)?;
     run.sleep(AFTERMATH)?;
     for (group, broken) in connections.broken() {
+        if has_drained_sticky_server(run, group) {
+            continue;
+        }
         run.report.count("survival");
         if broken > 0 {
             let name = group.name();
