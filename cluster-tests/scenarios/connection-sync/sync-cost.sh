@@ -45,12 +45,15 @@ forwarding=0
 for mode in off multicast relay; do
   applied $mode < <(case $mode in off) echo ipvs.sync = false ;; multicast) echo ipvs.sync.id = 1 ;; esac && file)
   active=$(holder) && sleep 12
-  wakeups=$(used 3) rest=$(used 1) && sleep 20
+  wakeups=$(used 3) && sleep 20
   figure "$mode.wakeups_in_20_s" $(($(used 3) - wakeups))
-  before=$(used 1) && rest=$(((before - rest) / 20000)) && now_ms begun
+  before=$(used 1) && now_ms begun
   each=$(on c perl "$SCRATCH/client.pl" $CONNECTIONS "$VIP" "$(address r1)") || give_up "a connection fails"
   now_ms ended
-  OWN[$mode]=$((($(used 1) - before - rest * (ended - begun)) / CONNECTIONS)) forwarding=$((forwarding + each / 3))
+  spent=$(($(used 1) - before))
+  # The agent's other work costs less on a busy CPU than at rest, so the run without sync is the base.
+  [ $mode != off ] || other_work=$((spent / (ended - begun)))
+  OWN[$mode]=$(((spent - other_work * (ended - begun)) / CONNECTIONS)) forwarding=$((forwarding + each / 3))
   figure "$mode.connections_per_s" $((CONNECTIONS * 1000 / (ended - begun)))
   figure "$mode.forwarding_ns" "$each"
   figure "$mode.daemon_and_agent_ns" "${OWN[$mode]}"
