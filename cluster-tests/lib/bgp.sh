@@ -145,10 +145,12 @@ unharmed() {
 # expect_even_shares: each of four directors gets 20% to 30% of 1,000 new connections.
 expect_even_shares() {
   local host open
+  for host in $DIRECTORS; do on "$host" ipvsadm -Z; done
   start connections far_probe tcp "$VIP:7" --connections 1000 --every 1000
-  sleep 1
+  # Sync gives every director all entries, so count those that it has scheduled. The kernel sums them every 2 s.
+  sleep 4
   for host in $DIRECTORS; do
-    open=$(on "$host" ipvsadm -Ln -t "$VIP:7" | awk '$1 == "->" && $2 ~ /^10/ { n += $5 } END { print n }')
+    open=$(on "$host" ipvsadm -Ln --stats --exact -t "$VIP:7" | awk '$1 == "->" && $2 ~ /^10/ { n += $3 } END { print n }')
     figure "connections.$host" "$open"
     expect "$host has $open of 1,000 connections" [ $((open >= 200 && open <= 300)) = 1 ]
   done

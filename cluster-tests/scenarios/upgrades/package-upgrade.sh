@@ -12,6 +12,7 @@ git -C "$project" archive d68edf08 Cargo.toml scripts examples | tar -x -C "$SCR
 # That release kept these elsewhere.
 mkdir "$SCRATCH/old/scripts/lib" && mv "$SCRATCH/old/scripts/debian" "$SCRATCH/old/scripts/packaging/" && mv "$SCRATCH/old/scripts/firewalld" "$SCRATCH/old/scripts/packaging/" &&
   echo '. "${BASH_SOURCE[0]%/*}/../lib.sh"' >"$SCRATCH/old/scripts/lib/common.sh"
+sed -i 's|^\.\./\.\./|../&|' "$SCRATCH/old/scripts/packaging/debian/files"
 build_package old "$SCRATCH/old" "$LVS_LAB_RELEASED_d68edf08"
 build_package new "$project" "$agent"
 declare -A VERSION=()
