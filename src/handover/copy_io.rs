@@ -457,8 +457,10 @@ impl Handovers {
 
     /// Keeps the connections of these groups that can survive a move.
     async fn movable(&self, groups: &GroupNames, mut list: ConnectionList) -> ConnectionList {
-        let movable = Movable::new(&self.state(), groups);
+        let state = self.state();
+        let groups = groups.clone();
         blocking(move || {
+            let movable = Movable::new(&state, &groups);
             list.entries.retain(|entry| movable.group_of(entry.ends[1].ip(), entry).is_some());
             list
         })
