@@ -1,4 +1,4 @@
-//! What a change takes from clients, as data and in words.
+//! Defines and describes the VIPs, services and servers that a change removes.
 
 use lvs_model::{DurationText, ServiceName, state::join_abbreviated};
 use schemars::JsonSchema;

@@ -177,8 +177,9 @@ async fn send_to(
     mut backlog: broadcast::Receiver<Chunk>,
 ) {
     let mut view = handovers.view.clone();
+    let mut entries = Vec::new();
     // Nobody has relayed what happened before this start.
-    let (mut entries, mut has_lost) = (Vec::new(), true);
+    let mut has_lost = true;
     loop {
         while let Some(request) = request(&handovers, &entries, has_lost)
             && handovers.call(&director, &request, REQUEST_TIMEOUT).await.is_err()
@@ -192,7 +193,8 @@ async fn send_to(
 
 /// Waits for a chunk, and joins all that are ready. Also returns whether entries were lost.
 async fn next_batch(backlog: &mut broadcast::Receiver<Chunk>) -> (Vec<u8>, bool) {
-    let (mut entries, mut has_lost) = (Vec::new(), false);
+    let mut entries = Vec::new();
+    let mut has_lost = false;
     loop {
         match backlog.recv().await {
             Ok(Some(chunk)) => entries.extend_from_slice(&chunk),

@@ -1,4 +1,4 @@
-//! What all tasks of a node share about its machine.
+//! Provides the facts about this machine that a node's tasks share.
 //!
 //! - [`HostWatch`] makes the one reading of its network, and [`traffic`] lists what must pass there.
 //! - `clients` tells whether real clients are being served.

@@ -49,7 +49,7 @@ pub(super) enum LeasePhase {
     Removing,
 }
 
-/// What a grant has completed a majority for.
+/// The result of a grant that completes a majority.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Won {
     /// The newest round, which only asked what the voters would say.
@@ -60,7 +60,7 @@ pub(super) enum Won {
     Late,
 }
 
-/// What a refusal has decided.
+/// The result of a refusal that ends a request or a lease.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Refused {
     /// The request can no longer get a majority.

@@ -27,7 +27,7 @@ pub(super) enum Successor {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Succession {
-    /// Who is told once the VIP that is being removed has gone.
+    /// The candidates to notify after the VIP has been removed.
     pub successor: Successor,
     /// The target of a pending switchover, and its deadline.
     switchover: Option<(NodeId, BootInstant)>,

@@ -1,4 +1,4 @@
-//! What every subsystem may read, and the means to spawn its tasks.
+//! Holds the inputs that all subsystems share, and spawns their tasks.
 
 use crate::lifecycle::threads::Threads;
 use lvs_base::{
