@@ -1,7 +1,8 @@
 #!/bin/bash
 # A real server that withdraws or leaves lets its requests in progress finish, also if it is a
-# standby director. One whose `leave` fails gets new connections again.
-# lab: --cluster none -- six departures under traffic
+# standby director. One whose `leave` fails gets new connections again. The last director
+# stays, even if the other leaves during its drain.
+# lab: --cluster none -- eight departures under traffic
 . "$(dirname "$0")/../../lib.sh"
 
 for host in d1 d2; do set_roles $host 'director", "real-server'; done
@@ -55,3 +56,16 @@ restore_path r1
 
 undisturbed r3 leave
 beside_downloads r2 leave
+
+rival=$(other "$director")
+start downloads on c probe tcp "$VIP:80" --connections 6 --every 200 --for 20
+sleep 1
+start leaving not on "$director" lvs-agent leave
+expect "$director is drained" wait_until 5 not sends_to "$(holder)" "$director"
+expect "$rival leaves meanwhile" show_output on "$rival" lvs-agent leave
+mark
+expect "$director cannot leave any more" collect leaving
+expect "it has kept the VIP" not logged "VIP released" "$director"
+expect "it gets new connections again" wait_until 5 sends_to "$director" "$director"
+expect "a client is served" serves_client
+end downloads
