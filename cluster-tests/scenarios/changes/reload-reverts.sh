@@ -47,8 +47,8 @@ wipe d2 && set_roles d2 director && version d2 4 && start-agent d2
 POLL=1 expect "d2 warns" wait_until 40 problem d2 'waits for a reload'
 expect_weight "the command stays in force" 9
 expect "so does the role" has_roles d2 director,real-server
-set_roles d2 'director", "real-server' && put_file d2 cluster.toml <"$SCRATCH/cluster.toml"
-for attempt in first second; do refused "an old file, the $attempt time," 'lvs-agent apply' on d2 lvs-agent reload; done
+set_roles d2 'director", "real-server' && put_file d2 cluster.toml <"$SCRATCH/cluster.toml" && restart d2
+for attempt in first second; do refused "the old file of its start, the $attempt time," 'lvs-agent apply' on d2 lvs-agent reload; done
 both version 5
 expect "a new file reloads" both reload
 
