@@ -18,7 +18,8 @@ done
   printf '[service.check]\ntype = "http"\npath = "/"\ninterval = "500ms"\n'
   for n in 1 2 3; do printf '[[service.server]]\nname = "r%d"\naddress = "10.0.0.2%d"\nport = 80\n' $n $n; done
 } >"$SCRATCH/inner.toml"
-show_output on d1 lvs-agent apply --prune "$SCRATCH/inner.toml" || give_up "no group on two interfaces"
+# It is refused until a director has reported the new interface.
+wait_until 2 show_output on d1 lvs-agent apply --prune "$SCRATCH/inner.toml" || give_up "no group on two interfaces"
 
 URL=http://$OUTER:8080/
 answers() { on c curl -sf -m 0.3 -o /dev/null "$URL"; }

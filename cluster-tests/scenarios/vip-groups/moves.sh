@@ -124,5 +124,5 @@ together 51 >"$SCRATCH/vrrp"
   together 52
 } >"$SCRATCH/together.toml"
 reads "$first"
-expect "groups that move together are applied" show_output on "$first" lvs-agent apply "$SCRATCH/together.toml"
+expect "groups that move together are applied" show_output on "$first" lvs-agent apply --yes "$SCRATCH/together.toml"
 expect "the pipe has both as one" wait_until 15 grep -qx 'GROUP "gateway" MASTER 0' "$SCRATCH/$first"
