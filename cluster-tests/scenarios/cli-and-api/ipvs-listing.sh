@@ -97,6 +97,7 @@ expect "with a warning" grep -q "IPVS is not updating its counters" "$SCRATCH/la
 expect "the counters have indeed stopped" are_counted 0 2
 
 # Convert the table to a cluster file and apply it.
+on d2 ip addr del 10.0.0.101/32 dev eth0
 restored() { on d1 lvs-agent ipvs restore - <"$RULES" >"$SCRATCH/cluster.toml"; }
 expect "a saved table becomes a cluster file" restored
 expect "the file is applied" show_output on d1 lvs-agent apply --prune "$SCRATCH/cluster.toml"

@@ -7,7 +7,7 @@
 # open_on DIRECTOR: its established connections.
 open_on() { on "$1" ipvsadm -Ln | awk '$1 == "->" && $2 ~ /^10/ { n += $5 } END { print n }'; }
 has_open() { [ "$(open_on "$1")" = "$2" ]; }
-drains() { show_output on d1 lvs-agent drain r1 r2 r3 --wait --timeout 3s; }
+drains() { show_output on d1 lvs-agent drain r1 r2 r3 --yes --wait --timeout 3s; }
 enable_all() { show_output on d1 lvs-agent enable r1 r2 r3 && wait_until 10 serves; }
 move_to() { wait_until 30 could_take "$1" && show_output on d1 lvs-agent switchover web --to "$1"; }
 

@@ -59,7 +59,7 @@ expect_eq "sockets after the failback" "$(sockets 100 7)" 0
 
 # Only d2 can reach the clients now.
 on d1 nft 'add chain inet fw out { type filter hook output priority 0; }; add rule inet fw out tcp sport 7 drop'
-show_output on d1 lvs-agent maintenance on d1 && sleep 5
+show_output on d1 lvs-agent maintenance on d1 --yes && sleep 5
 expect_eq "waiting clients of a VRRP group in maintenance" "$(clients c 102 7)" 0
 on d1 nft flush chain inet fw out
 show_output on d1 lvs-agent maintenance off d1
