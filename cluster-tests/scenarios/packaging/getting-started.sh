@@ -102,7 +102,7 @@ expect_eq "failed requests since the crash" "$(tail -n +$((FROM + 1)) "$SCRATCH/
 expect_eq "blocks that were run" $STEP "$(grep -c '^```sh' "$PAGE")"
 
 # Samples may differ in spacing, in numbers such as times, and in which node has which part.
-shape() { sed -E 's/[0-9]+(\.[0-9]+)?/N/g; s/ +/ /g; s/^ | $//g; /^$/d'; }
+shape() { sed -E 's/[0-9]+(\.[0-9]+)?(m?s\b)?/N/g; s/ +/ /g; s/^ | $//g; /^$/d'; }
 shape <"$SCRATCH/said" >"$SCRATCH/printed"
 for n in $(seq "$(grep -c '^```text' "$PAGE")"); do
   expect_eq "lines of sample $n that were not printed" "$(block text "$n" | shape | grep -vxFf "$SCRATCH/printed")" ""
