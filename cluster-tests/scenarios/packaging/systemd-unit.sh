@@ -79,7 +79,7 @@ inside d1 umount /bin/kill
 
 # A unit can be active without a worker that responds. An upgrade must not report it as serving.
 inside r1 rm /run/lvs-agent/agent.sock
-inside r1 sh -c "PATH=/run/lvs:\$PATH; $(<"${unit%/debian/*}/packaging/lifecycle.sh")
+inside r1 sh -c "PATH=/run/lvs:\$PATH; $(<"${unit%/debian/*}/lifecycle.sh")
 policy_forbids() { false; } # the host may have a policy-rc.d
 restart_safely" >"$SCRATCH/upgrade" 2>&1
 cat "$SCRATCH/upgrade"
