@@ -112,7 +112,9 @@ impl ClientWatch {
     pub fn fail_in_part(&self, entries: &[&ConnectionEntry]) -> bool {
         let stuck = self.stuck(entries, None);
         let Some(first) = stuck.iter().min() else { return false };
-        let completed = self.completed(entries).filter(|at| at >= first).count();
+        // The rest of that sample may have come first, so a later sample replaces it. `wlc` may
+        // send the server no second client to get stuck.
+        let completed = self.completed(entries).filter(|at| at > first || *at == self.now).count();
         completed <= stuck.len() * COMPLETED_PER_STUCK
     }
 

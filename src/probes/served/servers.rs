@@ -148,6 +148,13 @@ mod tests {
     }
 
     #[test]
+    fn server_is_not_excused_by_clients_from_before_its_failure() {
+        let is_serving = |seconds: &str| is_serving(ForwardMethod::Dr, (21, 80), seconds);
+        assert!(!is_serving(" aaaaaaaaA "));
+        assert!(is_serving(" aaaaaaaaA aaaaa"));
+    }
+
+    #[test]
     fn reset_excuses_a_server_unless_it_may_be_its_refusal() {
         let methods = [ForwardMethod::Dr, ForwardMethod::Nat];
         assert_eq!(methods.map(|forward| is_serving(forward, (21, 80), " r")), [true, false]);
