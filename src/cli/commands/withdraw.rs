@@ -25,7 +25,8 @@ pub(super) async fn run(
         let change = |client: Client| async move { client.withdraw().await };
         match traffic_guard::send(client, args.guard, change).await? {
             Ok(response) => break (Some(response.clone()), response.changes),
-            Err(ClientError::NotReachable { .. }) => {}
+            // A worker that dies after it has accepted the connection breaks the protocol.
+            Err(ClientError::NotReachable { .. } | ClientError::Protocol(_)) => {}
             Err(error) => return Err(error.into()),
         }
         match clean_up_locally(data_dir).await? {
