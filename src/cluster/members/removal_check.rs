@@ -20,6 +20,16 @@ impl RemovalCheck<'_> {
         })
     }
 
+    /// A member that has missed a CA rotation still gossips, but Raft cannot connect to it.
+    fn can_vote(&self, id: NodeId) -> bool {
+        let trusts = |ca: Fingerprint| {
+            let seen = self.state.node_by_id(id).and_then(|node| self.view.nodes.get(&node.name));
+            let info = seen.and_then(|seen| seen.info.as_ref());
+            info.is_some_and(|info| info.key_inventory.authorities.contains(&ca))
+        };
+        self.is_reachable(id) && self.state.security.authorities.issuing.is_none_or(trusts)
+    }
+
     /// Checks that the remaining voters can revoke the node's vote, which happens after it has
     /// left.
     ///
@@ -37,11 +47,11 @@ impl RemovalCheck<'_> {
                 self.state
                     .nodes
                     .values()
-                    .filter(|node| node.id != gone && self.is_reachable(node.id))
+                    .filter(|node| node.id != gone && self.can_vote(node.id))
                     .count(),
             ),
             others_vote => {
-                (others_vote / 2 + 1, others.iter().filter(|id| self.is_reachable(**id)).count())
+                (others_vote / 2 + 1, others.iter().filter(|id| self.can_vote(**id)).count())
             }
         };
         if there >= wanted {
@@ -219,6 +229,23 @@ mod tests {
                 .unwrap_err()
                 .starts_with("without that node only 1 of the 2 voters")
         );
+    }
+
+    #[test]
+    fn voter_that_missed_a_ca_rotation_does_not_count() {
+        let mut state = cluster();
+        state.security.authorities.issuing = Some(NEXT);
+        let check = |ca_of_d2| {
+            let mut view = view(&state, &ALL, &[]);
+            for (node, seen) in &mut view.nodes {
+                let ca = if node.as_str() == "d2" { ca_of_d2 } else { NEXT };
+                seen.info.as_mut().unwrap().key_inventory.authorities = [ca].into();
+            }
+            RemovalCheck { state: &state, view: &view, voters: &voters(&[1, 2, 3]) }
+                .check_quorum_without(NodeId(3))
+        };
+        assert_eq!(check(NEXT), Ok(()));
+        assert!(check(CA).is_err());
     }
 
     #[test]
