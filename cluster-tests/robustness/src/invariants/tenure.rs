@@ -51,6 +51,9 @@ impl Tenures {
     /// Waits until every group is judged. Gives up on one that a switchover keeps from its
     /// preferred director.
     pub fn await_all(&mut self, run: &mut Run) -> Result<()> {
+        // A standby learns the holder from a majority's refusals. Of two voters, one ends its round.
+        run.wait(STEADY, POLL, |run| Ok(has_three_voters_or_two_nodes(run)))?;
+        run.sleep(POLL)?;
         let all_have_begun = |run: &mut Run| {
             self.judge(run);
             self.begin(run, SETTLING);
@@ -125,6 +128,11 @@ impl Tenure {
 fn judged_groups(run: &Run) -> Vec<Group> {
     let groups = run.ledger.believed.groups();
     groups.filter(|(_, config)| config.mode != Mode::Anycast).map(|(group, _)| group).collect()
+}
+
+fn has_three_voters_or_two_nodes(run: &Run) -> bool {
+    let status = http::api(run.director(None).unwrap_or(Host::D1), "status");
+    items(&status["cluster"]["voters"]).len() >= 3 || items(&status["nodes"]).len() < 3
 }
 
 /// Returns the group's only holder, if it is fit and has no reason to hand over.

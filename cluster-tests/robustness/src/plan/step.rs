@@ -148,7 +148,7 @@ pub enum Step {
     },
     /// Ends all faults, and judges convergence and durability.
     Heal,
-    /// Heals, and waits until every VIP is on a holder that must keep it.
+    /// Heals, and waits until the voters are complete and every VIP is on a holder that must keep it.
     Steady,
     /// Withdraws every node, which must leave nothing behind.
     Dismantle,
