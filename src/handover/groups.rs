@@ -11,7 +11,7 @@ use lvs_model::{
     ForwardMethod, Listener, Mac, NodeName, Protocol, RealServer, Role, Scheduler, Service,
     VipName, state::ClusterState,
 };
-use lvs_reconcile::group_entries::source_nat_paths;
+use lvs_reconcile::group_entries::SourceNatPaths;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
@@ -188,7 +188,7 @@ fn unhashed(state: &ClusterState, groups: &GroupNames) -> BTreeSet<SocketAddr> {
 #[derive(Debug, Default)]
 pub struct Movable {
     by_address: BTreeMap<IpAddr, VipName>,
-    source_nat: BTreeSet<(Protocol, SocketAddr, IpAddr)>,
+    source_nat: SourceNatPaths,
 }
 
 impl Movable {
@@ -198,13 +198,14 @@ impl Movable {
             let addresses = table_addresses(state, &[group.clone()].into());
             by_address.extend(addresses.into_iter().map(|address| (address, group.clone())));
         }
-        Self { by_address, source_nat: source_nat_paths(state, groups) }
+        Self { by_address, source_nat: SourceNatPaths::new(state, groups) }
     }
 
     /// The group of an entry that can move. `address` is its service's [`table_address`].
     pub fn group_of(&self, address: IpAddr, entry: &SyncedConnection) -> Option<&VipName> {
-        let path = (entry.protocol, entry.ends[1], entry.ends[2].ip());
-        let can_move = entry.is_template() || !self.source_nat.contains(&path);
+        let [_, service, server] = entry.ends;
+        let can_move =
+            entry.is_template() || !self.source_nat.contains(entry.protocol, service, server.ip());
         self.by_address.get(&address).filter(|_| can_move)
     }
 }

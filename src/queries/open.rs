@@ -5,12 +5,12 @@
 //! would hide the missing ones.
 
 use lvs_kernel::{Connection, SyncedConnection};
-use lvs_model::{NodeName, Protocol, VipGroup, VipName, state::ClusterState, verdict::stable_hash};
-use lvs_reconcile::group_entries::source_nat_paths;
+use lvs_model::{NodeName, VipGroup, VipName, state::ClusterState, verdict::stable_hash};
+use lvs_reconcile::group_entries::SourceNatPaths;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, SocketAddr},
+    net::IpAddr,
 };
 
 /// The total sample size across all groups.
@@ -60,7 +60,7 @@ pub struct OpenCount {
     /// The sample size per group.
     sample_size: usize,
     me: NodeName,
-    source_nat: BTreeSet<(Protocol, SocketAddr, IpAddr)>,
+    source_nat: SourceNatPaths,
 }
 
 impl OpenCount {
@@ -74,7 +74,7 @@ impl OpenCount {
             groups: vips.keys().map(|group| (group.clone(), OpenConnections::default())).collect(),
             sample_size: (SAMPLE_SIZE / vips.len().max(1)).max(MIN_SAMPLE_SIZE),
             me,
-            source_nat: source_nat_paths(state, &vips.keys().cloned().collect()),
+            source_nat: SourceNatPaths::new(state, &vips.keys().cloned().collect()),
         }
     }
 
@@ -90,7 +90,7 @@ impl OpenCount {
             // must not match.
             let is_bound =
                 SyncedConnection::key_of_listed(connection).is_some_and(|(protocol, ..)| {
-                    self.source_nat.contains(&(protocol, *service, server.ip()))
+                    self.source_nat.contains(protocol, *service, server.ip())
                 });
             let via = if is_bound { self.me.as_str() } else { "" };
             let ends = format!("{protocol} {client} {service}{via}");
