@@ -177,33 +177,36 @@ mod tests {
         reachable: &[&str],
         signs: &[(&str, Fingerprint)],
     ) -> ClusterView {
-        let nodes =
-            state.nodes.values().filter(|node| reachable.contains(&node.name.as_str())).map(
-                |node| {
-                    let has = signs
-                        .iter()
-                        .filter(|(node_name, _)| *node_name == node.name.as_str())
-                        .map(|(_, ca)| *ca);
-                    let holds = KeyInventory { signs: has.collect(), ..KeyInventory::default() };
-                    let info = NodeInfo {
-                        roles: node.roles.clone(),
-                        addr: node.addr,
-                        version: String::new(),
-                        kernel: Vec::new(),
-                        key_inventory: holds,
-                        withdrawn: false,
-                        lacks_scripts: false,
-                        unstarted_units: Default::default(),
-                        timing: None,
-                        build: Default::default(),
-                        replica: Default::default(),
-                    };
-                    (
-                        node.name.clone(),
-                        NodeView { live: true, info: Some(info), ..NodeView::default() },
-                    )
-                },
-            );
+        let nodes = state
+            .nodes
+            .values()
+            .filter(|node| reachable.contains(&node.name.as_str()))
+            .map(|node| {
+                let has = signs
+                    .iter()
+                    .filter(|(node_name, _)| *node_name == node.name.as_str())
+                    .map(|(_, ca)| *ca);
+                let authorities = state.security.authorities.issuing.into_iter().collect();
+                let holds =
+                    KeyInventory { authorities, signs: has.collect(), ..KeyInventory::default() };
+                let info = NodeInfo {
+                    roles: node.roles.clone(),
+                    addr: node.addr,
+                    version: String::new(),
+                    kernel: Vec::new(),
+                    key_inventory: holds,
+                    withdrawn: false,
+                    lacks_scripts: false,
+                    unstarted_units: Default::default(),
+                    timing: None,
+                    build: Default::default(),
+                    replica: Default::default(),
+                };
+                (
+                    node.name.clone(),
+                    NodeView { live: true, info: Some(info), ..NodeView::default() },
+                )
+            });
         ClusterView { nodes: nodes.collect() }
     }
 
