@@ -69,6 +69,8 @@ expect "it returns without its agent" wait_until 10 sends_to "$active" r2
 for vip in "$VIP" "[$V6]"; do expect "the director may send its calls back" avoids r2 "$vip" nobody; done
 expect "and does" eval '[[ $(calls r2 "$VIP") = *r2* ]]'
 start-agent r2 && wait_until 20 settled && sleep 2
+flows() { on r2 nft list set ip "lvs-agent-local-$(address r2)" flows; }
+expect_eq "path probes that count as calls" "$(flows | grep -c '\. 7402 ')" 0
 on r2 nft "flush set ip lvs-agent-local-$(address r2) flows; flush set ip6 lvs-agent-local-2001.db8..22 flows"
 # An idle real server compares its kernel every 10 s.
 expect "the rules go with the last call" wait_until 12 eval '[ "$(tables r2)" = 0 ]'

@@ -301,6 +301,8 @@ fn relay(own: IpAddr, borrowed: IpAddr, detours: &[(IpAddr, IpAddr)], has_own: b
             Saddr.is(*vip),
             Iif.is_not(LOOPBACK_INDEX),
             is_in(&[Saddr, L4Proto, Sport], SERVICES),
+            // Replies to this node's path probes would keep the table for good.
+            Dport.is_not(PATH_PROBE_PORT),
             is_not_in(RESPONSE, FLOWS),
             Update(FLOWS.into(), RESPONSE, None),
             Update(UNSWAPPED.into(), RESPONSE, None),
