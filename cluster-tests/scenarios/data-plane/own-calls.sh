@@ -78,6 +78,7 @@ expect "the rules go with the last call" wait_until 12 eval '[ "$(tables r2)" = 
 echo "== Without nftables"
 # The kernel refuses the agent's table while another process owns one of that name.
 { echo "add table ip lvs-agent-local-$(address r2) { flags owner; }" && sleep 60; } | on r2 nft -i >/dev/null &
+wait_until 5 eval '[ "$(tables r2)" = 1 ]' || give_up "the other process has no table"
 agent drain r2
 expect "health warns" wait_until 10 problem d1 'programs on this node reach its own server'
 expect_eq "its calls stay" "$(calls r2 "$VIP")" r2
